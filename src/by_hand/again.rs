@@ -80,6 +80,7 @@ impl ByHand {
             payload,
             digest,
             traceparent: None,
+            time_zone: Default::default(),
         };
         // Applied was what a person had written, and the claim has what came.
         let corrected = record.decisions.iter().find_map(|made| made.payload.as_deref());

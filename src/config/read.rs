@@ -14,6 +14,7 @@ use super::document::{ConfigError, Document, Problem};
 use super::{Config, Database, Log, usual_pool_size};
 use crate::applier::{DeclaredApplier, DeclaredApplierSpec};
 use crate::cmq::{CredentialSource, Credentials};
+use crate::event::Zone;
 use crate::store::DatabaseUrl;
 use crate::within::{duration, number};
 
@@ -25,6 +26,7 @@ struct DatabaseTable {
     password: Option<SecretString>,
     #[serde(default = "usual_pool_size", deserialize_with = "number::<1, 1_000, _, _>")]
     pool_size: u32,
+    time_zone: Option<Zone>,
 }
 
 /// `[credentials]` as it is written: one of three ways.
@@ -111,7 +113,8 @@ fn read(document: &mut Document<'_>, of_credentials: Vec<Problem>) -> Option<Con
     let log: Log = document.take("log").unwrap_or_default();
     let traces = document.take("traces");
     let consumer: String = consumer?;
-    let DatabaseTable { url, password, pool_size } = database?;
+    let DatabaseTable { url, password, pool_size, time_zone } = database?;
+    let url = url.with_time_zone(time_zone);
     let url = match password.map(|password| url.with_password(password.expose_secret())) {
         None => url,
         Some(Some(url)) => url,

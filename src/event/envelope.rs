@@ -129,7 +129,8 @@ impl Envelope {
         // What is none is nobody's mistake but the tracing's.
         let traceparent = json.member("traceparent").and_then(Json::as_str);
         let traceparent = traceparent.and_then(|text| text.parse().ok());
-        Ok(Event { id, event_type, occurred_at, payload, digest, traceparent })
+        let time_zone = super::Zone::UTC;
+        Ok(Event { id, event_type, occurred_at, payload, digest, traceparent, time_zone })
     }
 
     fn event_id(&self, json: &Json<'_>) -> Result<String, Malformed> {

@@ -7,7 +7,9 @@ mod envelope;
 pub mod json;
 mod pointer;
 mod time;
+mod timestamp;
 mod trace;
+mod zone;
 
 use chrono::{DateTime, Utc};
 use serde::de::DeserializeOwned;
@@ -20,7 +22,9 @@ pub(crate) use envelope::check_key;
 pub use envelope::{Deviations, Envelope, EventIdPointers, Preset};
 pub use pointer::{Pointer, PointerError, below};
 pub use time::{EventTimeSource, parse_time};
+pub use timestamp::{TimeError, TimeFormat, Timestamp, read_time};
 pub use trace::{SpanPlace, TraceParent, Tracing};
+pub use zone::{Zone, ZoneError};
 
 /// Longest event id, in bytes: it is part of a primary key on every backend.
 pub const MAX_EVENT_ID_BYTES: usize = 512;
@@ -42,6 +46,8 @@ pub struct Event {
     pub digest: Digest,
     /// The producer's trace, where the body says it.
     pub traceparent: Option<TraceParent>,
+    /// The zone in which payload times without a zone are read.
+    pub time_zone: Zone,
 }
 
 /// A payload as the JSON text that the producer sent, already known to be strict JSON.

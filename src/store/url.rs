@@ -7,6 +7,7 @@ use secrecy::{ExposeSecret, SecretString};
 use serde::Deserialize;
 
 use super::databases::{DbConnection, KINDS, Kind, SCHEMES};
+use crate::event::Zone;
 
 /// Parameters by which a URL leads to another server or schema.
 #[cfg(feature = "cli")]
@@ -18,6 +19,7 @@ const LEADING_PARAMETERS: [&str; 5] = ["host", "hostaddr", "options", "port", "u
 pub struct DatabaseUrl {
     kind: &'static Kind,
     secret: SecretString,
+    time_zone: Option<Zone>,
 }
 
 /// A database URL that cannot be used. Does not show the URL, for it may hold a password.
@@ -57,6 +59,17 @@ impl DatabaseUrl {
     /// Which kind of database it is.
     pub fn kind(&self) -> &'static Kind {
         self.kind
+    }
+
+    /// `database.time_zone`. Sessions run in UTC if it is not set.
+    pub fn time_zone(&self) -> Option<Zone> {
+        self.time_zone
+    }
+
+    /// The same database, with sessions in `time_zone`.
+    #[must_use]
+    pub fn with_time_zone(self, time_zone: Option<Zone>) -> Self {
+        Self { time_zone, ..self }
     }
 
     /// What the client library is given.
@@ -118,7 +131,7 @@ impl DatabaseUrl {
             let others = url.query().map_or(String::new(), |query| format!("{query}&"));
             url.set_query(Some(&format!("{others}password={}", encoded.replace('+', "%20"))));
         }
-        Some(Self { kind: self.kind, secret: String::from(url).into() })
+        Some(Self { secret: String::from(url).into(), ..*self })
     }
 
     /// The file that it is, where it is one that is not there yet and can be made.
@@ -133,7 +146,7 @@ impl DatabaseUrl {
     /// The way to a schema, database or file of the name `name`, beside this one.
     pub(super) fn beside(&self, name: &str) -> Self {
         let secret = (self.kind.beside)(self.expose(), name).into();
-        Self { kind: self.kind, secret }
+        Self { secret, ..*self }
     }
 }
 
@@ -200,7 +213,7 @@ impl TryFrom<String> for DatabaseUrl {
         match (kind.target)(&url).as_str() {
             "" | ":memory:" => Err(DatabaseUrlError::NoFile),
             _ if kind.needs_name && !names_database(&url) => Err(DatabaseUrlError::NoDatabase),
-            _ => Ok(Self { kind, secret: url.into() }),
+            _ => Ok(Self { kind, secret: url.into(), time_zone: None }),
         }
     }
 }
