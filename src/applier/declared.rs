@@ -8,15 +8,16 @@ use diesel::result::QueryResult;
 use serde::Deserialize;
 
 use super::emit::{Emit, EmitSpec};
-use super::parameter::{
-    Kind as ValueKind, OF_THE_EVENT, Parameter, ParameterSpec, fit_all, values,
-};
+use super::parameter::{Kind as ValueKind, OF_THE_EVENT, Parameter, ParameterSpec, values};
+use super::prepared::{Prepared, TimeParameter};
 use super::registry::AnyApplier;
+use super::time::Storage;
 use super::{Cause, Error, RawEvent};
+use crate::event::Zone;
 use crate::event::json::{Json, Node};
 use crate::store::{
-    BATCH, DbConnection, Emission, ErrorClass, Failure, Kind, Plan, Script, Shown, Statement, Step,
-    Store, TIME_FORMAT, Value, Verb,
+    BATCH, DbConnection, Emission, ErrorClass, Failure, Kind, Script, Shown, Statement, Step,
+    Store, Value, Verb,
 };
 
 /// An `[[applier]]` of the configuration.
@@ -108,9 +109,10 @@ pub struct DeclaredApplier {
     row_parameters: Vec<usize>,
     emits: Vec<Emit>,
     may_commit: bool,
+    storage: Storage,
     /// What the database said of the parts, and then of what is sent. After a failure it is asked again: a column may have
     /// changed.
-    plans: Mutex<Option<Arc<Vec<Plan>>>>,
+    plans: Mutex<Option<Arc<Vec<Prepared>>>>,
 }
 
 /// What an applier does with one event.
@@ -237,8 +239,16 @@ impl DeclaredApplier {
             row_parameters,
             emits,
             may_commit,
+            storage: Storage::of(database),
             plans,
         })
+    }
+
+    /// The same applier for a database whose `time_zone` is `zone`.
+    #[must_use]
+    pub fn with_time_zone(mut self, zone: Option<Zone>) -> Self {
+        self.storage.zone = zone;
+        self
     }
 
     /// Whose events it applies.
@@ -279,14 +289,14 @@ impl DeclaredApplier {
         let statements = self.parts.iter().flat_map(Part::each).filter_map(|script| {
             let number = script.steps[0].number;
             let key = if is_list { format!("sql[{}]", number - 1) } else { "sql".to_owned() };
-            let error = store.transact_here(|tx| tx.database().plan(&script)).err()?;
+            let error = store.transact_here(|tx| Prepared::new(tx, &script)).err()?;
             Some(DeclaredApplierError { key, reason: error.to_string() })
         });
         let statements: Vec<_> = statements.collect();
         // What does not fit together.
         let scripts = self.parts.iter().filter_map(Part::script);
         let whole = scripts.filter(|_| statements.is_empty()).filter_map(|script| {
-            let error = store.transact_here(|tx| tx.database().plan(script)).err()?;
+            let error = store.transact_here(|tx| Prepared::new(tx, script)).err()?;
             Some(DeclaredApplierError { key: "sql".to_owned(), reason: error.to_string() })
         });
         let whole: Vec<_> = whole.collect();
@@ -361,24 +371,25 @@ impl DeclaredApplier {
     /// A statement cannot be read by the database, or a parameter has no value; the text says which.
     pub fn show(&self, tx: &mut DbConnection, event: &RawEvent<'_>) -> Result<Trial, String> {
         let payload = event.payload.json();
-        let mut values = values(&self.names, &self.parameters, event, &payload)?;
         let plans = self.plans(tx).map_err(|error| error.to_string())?;
-        self.fit(tx, &mut values, &plans)?;
+        let values = self.values(tx, &plans, (event, &payload))?;
         let mut trial =
             Trial { parameters: Vec::new(), statements: Vec::new(), messages: Vec::new() };
-        for (part, plan) in self.parts.iter().zip(plans.iter()) {
+        for (part, prepared) in self.parts.iter().zip(plans.iter()) {
             match part {
-                Part::Each(script) => {
+                Part::Each(_) => {
+                    let Prepared { script, plan, .. } = prepared;
                     for (index, step) in script.steps.iter().enumerate() {
                         let types = plan.types.get(index).map_or(&[][..], Vec::as_slice);
-                        self.note_parameters(&mut trial, script, step, types, &values);
+                        self.note_parameters(&mut trial, prepared, step, types, &values);
                         let shown = tx.database().show(script, step, types, &values);
                         trial.add(tx, step.rows, step.number, shown);
                     }
                 }
                 Part::Batch { statement, counts_events, number } => {
-                    let batch = batch(&[*event], std::slice::from_ref(&payload), &[0])
-                        .map_err(|failure| failure.reason)?;
+                    let batch =
+                        batch(&[*event], std::slice::from_ref(&payload), &[0], self.storage)
+                            .map_err(|failure| failure.reason)?;
                     let changed = tx.database().run_over(statement, &Value::Json(batch.into()));
                     let shown = changed.map(|changed| Shown { changed, rows: Vec::new() });
                     trial.add(tx, counts_events.then_some(1), *number, shown);
@@ -388,8 +399,9 @@ impl DeclaredApplier {
                 return Ok(trial);
             }
         }
-        for (emit, plan) in self.emits.iter().zip(&plans[self.parts.len()..]) {
-            emit.run(tx, event, &payload, plan).map_err(|error| error.to_string())?;
+        for (emit, prepared) in self.emits.iter().zip(&plans[self.parts.len()..]) {
+            emit.run(tx, event, &payload, prepared, self.storage)
+                .map_err(|error| error.to_string())?;
         }
         trial.messages = event.emissions.take();
         Ok(trial)
@@ -398,7 +410,7 @@ impl DeclaredApplier {
     fn note_parameters(
         &self,
         trial: &mut Trial,
-        script: &Script,
+        prepared: &Prepared,
         step: &Step,
         types: &[String],
         values: &[Value<'_>],
@@ -408,68 +420,70 @@ impl DeclaredApplier {
             if seen.contains(&name) {
                 continue;
             }
-            let place = script.place(name);
+            let place = prepared.script.place(name);
+            let time = prepared.time_at(place);
+            let source = time.map_or(place, |time| time.source);
+            let kind = time.map_or(values[place].kind(), TimeParameter::type_name);
             let sql_type = types.get(seen.len()).cloned();
-            let sql_type = sql_type.unwrap_or_else(|| values[place].kind().to_owned());
+            let sql_type = sql_type.unwrap_or_else(|| kind.to_owned());
             seen.push(name);
-            let from = self.parameters[place].to_string();
-            let entry = (name.to_owned(), from, values[place].to_string(), sql_type);
+            let from = self.parameters[source].to_string();
+            let entry = (self.names[source].clone(), from, values[place].to_string(), sql_type);
             if !trial.parameters.contains(&entry) {
                 trial.parameters.push(entry);
             }
         }
     }
 
-    fn known_plans(&self) -> MutexGuard<'_, Option<Arc<Vec<Plan>>>> {
+    fn known_plans(&self) -> MutexGuard<'_, Option<Arc<Vec<Prepared>>>> {
         self.plans.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn plans(&self, tx: &mut DbConnection) -> QueryResult<Arc<Vec<Plan>>> {
+    fn plans(&self, tx: &mut DbConnection) -> QueryResult<Arc<Vec<Prepared>>> {
         let mut known = self.known_plans();
         if let Some(plans) = &*known {
             let mut is_current = true;
-            for plan in plans.iter() {
+            for Prepared { plan, .. } in plans.iter() {
                 is_current &= tx.database().is_current(plan)?;
             }
             if is_current {
                 return Ok(plans.clone());
             }
         }
-        let scripts =
-            self.parts.iter().map(Part::script).chain(self.emits.iter().map(Emit::script));
-        let plan = |script: Option<&Script>| match script {
-            Some(script) => tx.database().plan(script),
-            None => Ok(Plan::default()),
-        };
-        let plans = scripts.map(plan).collect::<QueryResult<Vec<_>>>()?;
+        let (mut plans, mut names) = (Vec::new(), self.names.clone());
+        for part in &self.parts {
+            let prepared = part.script().map(|script| Prepared::sharing(tx, script, &mut names));
+            plans.push(prepared.transpose()?.unwrap_or_default());
+        }
+        for emit in &self.emits {
+            let prepared = emit.script().map(|script| Prepared::new(tx, script));
+            plans.push(prepared.transpose()?.unwrap_or_default());
+        }
         Ok(known.insert(Arc::new(plans)).clone())
     }
 
-    /// Makes of each value what the columns hold that it meets.
-    fn fit(
+    /// An event's values, converted for the columns that they go into.
+    fn values<'a>(
         &self,
         tx: &mut DbConnection,
-        values: &mut [Value<'_>],
-        plans: &[Plan],
-    ) -> Result<(), String> {
-        fit_all(tx, values, &plans[..self.parts.len()], &self.parameters, &self.names)
+        plans: &[Prepared],
+        event: (&RawEvent<'a>, &Json<'a>),
+    ) -> Result<Vec<Value<'a>>, String> {
+        values(tx, (&self.names, &self.parameters), &plans[..self.parts.len()], self.storage, event)
     }
 
     /// Each event's values as its columns hold them, after its place; or the events that have none such.
     fn rows<'a>(
         &'a self,
         tx: &mut DbConnection,
-        plans: &[Plan],
+        plans: &[Prepared],
         events: &'a [RawEvent<'_>],
         payloads: &'a [Json<'_>],
     ) -> Result<Vec<(usize, Vec<Value<'a>>)>, Vec<Failure>> {
         let mut rows = Vec::with_capacity(events.len());
         let mut failures = Vec::new();
         for (event, (context, payload)) in events.iter().zip(payloads).enumerate() {
-            let values = values(&self.names, &self.parameters, context, payload);
-            let fitting =
-                values.and_then(|mut values| self.fit(tx, &mut values, plans).map(|()| values));
-            match fitting {
+            match self.values(tx, plans, (context, payload)) {
                 Ok(values) => rows.push((event, values)),
                 Err(reason) => {
                     failures.push(Failure { event, class: ErrorClass::Never, reason });
@@ -523,11 +537,12 @@ impl DeclaredApplier {
         tx: &mut DbConnection,
         (events, payloads, order): (&[RawEvent<'_>], &[Json<'_>], &[usize]),
         values: &[Vec<Value<'_>>],
-        plans: &[Plan],
+        plans: &[Prepared],
     ) -> Result<Vec<Failure>, Error> {
-        for (part, plan) in self.parts.iter().zip(plans) {
+        for (part, prepared) in self.parts.iter().zip(plans) {
             match part {
-                Part::Each(script) => {
+                Part::Each(_) => {
+                    let Prepared { script, plan, .. } = prepared;
                     let mut failures = tx.database().run(script, plan, values)?;
                     if !failures.is_empty() {
                         failures
@@ -537,7 +552,7 @@ impl DeclaredApplier {
                     }
                 }
                 Part::Batch { statement, counts_events, number } => {
-                    let batch = match batch(events, payloads, order) {
+                    let batch = match batch(events, payloads, order, self.storage) {
                         Ok(batch) => Value::Json(batch.into()),
                         Err(failure) => return Ok(vec![failure]),
                     };
@@ -555,8 +570,8 @@ impl DeclaredApplier {
         let mut order = order.to_vec();
         order.sort_unstable();
         for event in &order {
-            for (emit, plan) in self.emits.iter().zip(&plans[self.parts.len()..]) {
-                match emit.run(tx, &events[*event], &payloads[*event], plan) {
+            for (emit, prepared) in self.emits.iter().zip(&plans[self.parts.len()..]) {
+                match emit.run(tx, &events[*event], &payloads[*event], prepared, self.storage) {
                     Ok(()) => {}
                     Err(Error { cause: Cause::Rejected(reason), .. }) => {
                         let class = ErrorClass::Never;
@@ -698,6 +713,7 @@ fn batch(
     events: &[RawEvent<'_>],
     payloads: &[Json<'_>],
     order: &[usize],
+    storage: Storage,
 ) -> Result<String, Failure> {
     let mut text = String::from("[");
     for event in order {
@@ -706,7 +722,7 @@ fn batch(
             let reason = format!("the payload is {}; :{BATCH} takes objects", payload.kind());
             return Err(Failure { event: *event, class: ErrorClass::Never, reason });
         };
-        let time = context.occurred_at.map(|time| time.format(TIME_FORMAT).to_string());
+        let time = context.occurred_at.map(|time| storage.batch_text(time));
         let added = [
             ("event_id", Some(context.event_id)),
             ("event_type", Some(context.event_type)),

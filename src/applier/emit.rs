@@ -7,11 +7,13 @@ use serde::Deserialize;
 use serde::de::IgnoredAny;
 use serde_json::Value as Template;
 
-use super::parameter::{Parameter, ParameterSpec, fit_all, values};
+use super::parameter::{Parameter, ParameterSpec, values};
+use super::prepared::Prepared;
+use super::time::Storage;
 use super::{Error, RawEvent};
 use crate::event::json::{Json, Node};
 use crate::event::{MAX_EVENT_TYPE_BYTES, check_key};
-use crate::store::{DbConnection, Kind, Plan, Script, Statement, Step};
+use crate::store::{DbConnection, Kind, Script, Statement, Step};
 
 /// `[[applier.emit]]` as it is written.
 #[derive(Debug, Clone, Deserialize)]
@@ -128,7 +130,7 @@ impl Emit {
     /// What it says against it.
     pub fn check(&self, tx: &mut DbConnection) -> QueryResult<()> {
         match &self.body {
-            Body::Query(query) => tx.database().plan(&query.sent).map(drop),
+            Body::Query(query) => Prepared::new(tx, &query.sent).map(drop),
             Body::Payload | Body::Filled(_) => Ok(()),
         }
     }
@@ -144,7 +146,7 @@ impl Emit {
         found
     }
 
-    /// Lets the event send its messages. `plan` is what the database said of the query.
+    /// Lets the event send its messages. `prepared` is the query, if there is one.
     ///
     /// # Errors
     /// The payload does not have what is to be sent, or the database refuses the query.
@@ -153,7 +155,8 @@ impl Emit {
         tx: &mut DbConnection,
         event: &RawEvent<'_>,
         payload: &Json<'_>,
-        plan: &Plan,
+        prepared: &Prepared,
+        storage: Storage,
     ) -> Result<(), Error> {
         let key = self.ordering_key.as_ref().map(|piece| piece.plain(event, payload));
         let ordering_key = key.transpose().map_err(Error::reject)?.flatten();
@@ -163,7 +166,7 @@ impl Emit {
                 let pieces = pieces.iter().map(|piece| piece.json(event, payload));
                 vec![pieces.collect::<Result<String, _>>().map_err(Error::reject)?]
             }
-            Body::Query(query) => query.bodies(tx, event, payload, plan)?,
+            Body::Query(query) => query.bodies(tx, event, payload, prepared, storage)?,
         };
         let event_type = self.event_type.as_deref().unwrap_or(event.event_type);
         for body in bodies {
@@ -179,15 +182,15 @@ impl Query {
         tx: &mut DbConnection,
         event: &RawEvent<'_>,
         payload: &Json<'_>,
-        plan: &Plan,
+        prepared: &Prepared,
+        storage: Storage,
     ) -> Result<Vec<String>, Error> {
-        let values = values(&self.script.parameters, &self.parameters, event, payload);
-        let mut values = values.map_err(Error::reject)?;
-        let names = &self.script.parameters;
-        fit_all(tx, &mut values, std::slice::from_ref(plan), &self.parameters, names)
-            .map_err(Error::reject)?;
-        let types = plan.types.first().map_or(&[][..], Vec::as_slice);
-        let bodies = tx.database().bodies(&self.script, types, &values)?;
+        let parameters = (&self.script.parameters[..], &self.parameters[..]);
+        let values =
+            values(tx, parameters, std::slice::from_ref(prepared), storage, (event, payload))
+                .map_err(Error::reject)?;
+        let types = prepared.plan.types.first().map_or(&[][..], Vec::as_slice);
+        let bodies = tx.database().bodies(&prepared.script, types, &values)?;
         if bodies.len() > 1 && !self.is_ordered {
             return Err(Error::reject(format!(
                 "the query of a message gave {} rows and has no ORDER BY: their place is in their keys, and has to be the \

@@ -4,7 +4,9 @@
 mod declared;
 mod emit;
 mod parameter;
+mod prepared;
 mod registry;
+mod time;
 
 use std::ops::Deref;
 
@@ -102,6 +104,8 @@ pub struct Event<'a, P> {
     pub payload: P,
     /// The producer's trace.
     traceparent: Option<TraceParent>,
+    /// The zone of payload times that have none.
+    time_zone: event::Zone,
     /// What it sends.
     emissions: &'a Emissions,
 }
@@ -127,6 +131,7 @@ impl<'a, P> Event<'a, P> {
             queue,
             message_id,
             traceparent,
+            time_zone,
             emissions,
             ..
         } = self;
@@ -138,6 +143,7 @@ impl<'a, P> Event<'a, P> {
             message_id,
             payload,
             traceparent,
+            time_zone,
             emissions,
         }
     }
@@ -221,6 +227,7 @@ impl<'a> RawEvent<'a> {
             message_id,
             payload: &event.payload,
             traceparent: event.traceparent,
+            time_zone: event.time_zone,
             emissions,
         }
     }

@@ -7,9 +7,11 @@ use chrono::{DateTime, Utc};
 use serde::Deserialize;
 
 use super::RawEvent;
+use super::prepared::Prepared;
+use super::time::{self, Storage, Zones};
 use crate::event::json::{Json, Node};
-use crate::event::{Pointer, canonical_number, parse_time};
-use crate::store::{DbConnection, Holds, Plan, Value};
+use crate::event::{Pointer, TimeError, TimeFormat, canonical_number};
+use crate::store::{DbConnection, Holds, Value};
 
 /// Most digits of a number: well within what the databases hold, and small enough to be written out.
 const MAX_DIGITS: usize = 1_000;
@@ -23,6 +25,8 @@ pub struct ParameterSpec {
     /// What it is, where its JSON does not say that.
     #[serde(rename = "type")]
     pub kind: Option<Kind>,
+    /// How an ambiguous time is read.
+    pub time_format: Option<TimeFormat>,
     /// Whether it may be missing or null; it is NULL then.
     #[serde(default)]
     pub optional: bool,
@@ -38,7 +42,7 @@ pub enum Kind {
     Decimal,
     /// A text.
     Text,
-    /// A time as in RFC 3339.
+    /// A point in time.
     Timestamp,
     /// Bytes in Base64.
     Bytes,
@@ -79,6 +83,8 @@ pub enum Parameter {
         pointer: Pointer,
         /// What it is; if not given, what its JSON says.
         kind: Option<Kind>,
+        /// How it is read as a time.
+        time_format: Option<TimeFormat>,
         /// Whether a number without a kind has to be whole.
         is_whole: bool,
         /// Whether there may be nothing.
@@ -98,11 +104,12 @@ impl Parameter {
             }
             ("message_id", None) => Self::MessageId,
             _ => {
-                let ParameterSpec { pointer, kind, optional } = spec.cloned().unwrap_or_default();
+                let ParameterSpec { pointer, kind, time_format, optional } =
+                    spec.cloned().unwrap_or_default();
                 let of_name = || format!("/{}", name.replace('.', "/"));
                 let pointer = pointer
                     .unwrap_or_else(|| of_name().parse().expect("a name has nothing to escape"));
-                Self::Payload { pointer, kind, is_whole, optional }
+                Self::Payload { pointer, kind, time_format, is_whole, optional }
             }
         }
     }
@@ -130,19 +137,40 @@ impl Parameter {
         }
     }
 
+    fn time_format(&self) -> Option<TimeFormat> {
+        match self {
+            Self::Payload { time_format, .. } => *time_format,
+            _ => None,
+        }
+    }
+
+    /// Whether it is bound as a time also where no time column is known. `has_column` says whether
+    /// one is known anywhere; if not, a format can only be meant for the other uses.
+    fn is_declared_time(&self, has_column: bool) -> bool {
+        match self {
+            Self::Payload { kind: Some(kind), .. } => *kind == Kind::Timestamp,
+            _ => self.time_format().is_some() && !has_column,
+        }
+    }
+
     /// The value for an event whose payload is `payload`.
     ///
     /// # Errors
     /// It is missing, or is not what it should be; the text says which, without the value.
-    pub fn value<'a>(&self, event: &RawEvent<'a>, payload: &Json<'a>) -> Result<Value<'a>, String> {
+    fn value<'a>(
+        &self,
+        event: &RawEvent<'a>,
+        payload: &Json<'a>,
+        zones: Zones,
+    ) -> Result<Value<'a>, String> {
         let text = |text: &'a str| Ok(Value::Text(Cow::Borrowed(text)));
         match self {
             Self::EventId => text(event.event_id),
             Self::EventType => text(event.event_type),
             Self::MessageId => text(event.message_id),
-            Self::OccurredAt { .. } => {
-                Ok(self.time(event)?.map_or(Value::Null, |time| Value::Time(*time)))
-            }
+            Self::OccurredAt { .. } => Ok(self
+                .time(event)?
+                .map_or(Value::Null, |time| Value::Time(zones.database.local(*time)))),
             Self::Payload { pointer, kind, optional, .. } => {
                 match pointer.find(payload).filter(|json| json.node != Node::Null) {
                     Some(json) => convert(json, *kind)
@@ -155,20 +183,45 @@ impl Parameter {
     }
 }
 
-/// The values of `parameters`, whose names an error has in it.
+/// An event's values for the `prepared` scripts: those of `parameters`, then the converted times.
 ///
 /// # Errors
-/// As [`Parameter::value`].
+/// A value is missing or does not fit its column; the text says which.
 pub fn values<'a>(
-    names: &[String],
-    parameters: &[Parameter],
-    event: &RawEvent<'a>,
-    payload: &Json<'a>,
+    tx: &mut DbConnection,
+    (names, parameters): (&[String], &[Parameter]),
+    prepared: &[Prepared],
+    storage: Storage,
+    (event, payload): (&RawEvent<'a>, &Json<'a>),
 ) -> Result<Vec<Value<'a>>, String> {
-    let value = |(name, parameter): (&String, &Parameter)| {
-        parameter.value(event, payload).map_err(|reason| reason.replace("NAME", name))
+    let zones = storage.zones(event.time_zone);
+    let times = || prepared.iter().flat_map(|prepared| &prepared.times);
+    let explain = |place: usize, error: TimeError| {
+        error.explain(&parameters[place].to_string(), &time::format_setting(&names[place]))
     };
-    names.iter().zip(parameters).map(value).collect()
+    let mut values = Vec::with_capacity(names.len());
+    for (place, (name, parameter)) in names.iter().zip(parameters).enumerate() {
+        let mut value = parameter
+            .value(event, payload, zones)
+            .map_err(|reason| reason.replace("NAME", name))?;
+        if parameter.is_declared_time(times().any(|time| names[time.source] == *name)) {
+            let format = parameter.time_format().unwrap_or_default();
+            value = time::for_column(&value, format, time::INSTANT, zones)
+                .map_err(|error| explain(place, error))?;
+        }
+        values.push(value);
+    }
+    for time in times() {
+        let (value, format) = (&values[time.source], parameters[time.source].time_format());
+        values.push(if storage.converts(zones.payload, format) {
+            time::for_column(value, format.unwrap_or_default(), time.target, zones)
+                .map_err(|error| explain(time.source, error))?
+        } else {
+            value.clone()
+        });
+    }
+    fit_all(tx, &mut values, prepared, parameters, names)?;
+    Ok(values)
 }
 
 impl std::fmt::Display for Parameter {
@@ -187,18 +240,17 @@ fn convert<'a>(json: &Json<'a>, kind: Option<Kind>) -> Result<Value<'a>, String>
     match (&json.node, kind) {
         (Node::Null, _) => Ok(Value::Null),
         (Node::Bool(value), None) => Ok(Value::Boolean(*value)),
-        (Node::Number(text), None | Some(Kind::Decimal)) => number(text),
+        (Node::Number(text), None | Some(Kind::Decimal | Kind::Timestamp)) => number(text),
         (Node::Number(text), Some(Kind::Integer)) => whole(text),
         (Node::String(text), _) if text.contains('\0') => Err("contains NUL".into()),
-        (Node::String(text), None | Some(Kind::Text)) => Ok(Value::Text(text.clone())),
+        (Node::String(text), None | Some(Kind::Text | Kind::Timestamp)) => {
+            Ok(Value::Text(text.clone()))
+        }
         (Node::String(text), Some(Kind::Integer | Kind::Decimal)) if !is_number(text) => {
             Err("holds no number".into())
         }
         (Node::String(text), Some(Kind::Integer)) => whole(text),
         (Node::String(text), Some(Kind::Decimal)) => number(text),
-        (Node::String(text), Some(Kind::Timestamp)) => parse_time(text)
-            .map(Value::Time)
-            .map_err(|error| format!("is not a time as in RFC 3339: {error}")),
         (Node::String(text), Some(Kind::Bytes)) => BASE64_STANDARD
             .decode(text.as_ref())
             .map(Value::Bytes)
@@ -277,7 +329,7 @@ fn check_whole(
         };
         is_unsaid && matches!(values[*place], Value::Decimal(_)) && !is_seen(*place)
     };
-    match (0..values.len()).find(is_wrong) {
+    match (0..parameters.len()).find(is_wrong) {
         None => Ok(()),
         Some(place) => {
             let reason = NO_WHOLE_NUMBER.replace("NAME", &names[place]);
@@ -291,21 +343,25 @@ fn check_whole(
 ///
 /// # Errors
 /// One does not fit; the text says which.
-pub fn fit_all(
+fn fit_all(
     tx: &mut DbConnection,
     values: &mut [Value<'_>],
-    plans: &[Plan],
+    prepared: &[Prepared],
     parameters: &[Parameter],
     names: &[String],
 ) -> Result<(), String> {
-    let columns = || plans.iter().flat_map(|plan| &plan.columns);
+    let plans = || prepared.iter().map(|prepared| &prepared.plan);
+    let columns = || plans().flat_map(|plan| &plan.columns).filter(|(at, _)| *at < names.len());
+    let times = || prepared.iter().flat_map(|prepared| &prepared.times);
     for (place, column) in columns() {
         fit(&mut values[*place], *column)
             .map_err(|reason| format!(":{}: {reason}", names[*place]))?;
     }
-    let is_seen = |place: usize| columns().any(|(met, _)| *met == place);
+    let is_seen = |place: usize| {
+        columns().any(|(met, _)| *met == place) || times().any(|time| time.source == place)
+    };
     check_whole(values, is_seen, parameters, names)?;
-    let mut wrong = plans.iter().filter_map(|plan| tx.database().misfit(plan, values));
+    let mut wrong = plans().filter_map(|plan| tx.database().misfit(plan, values));
     wrong.next().map_or(Ok(()), |reason| Err(reason.to_owned()))
 }
 
@@ -409,8 +465,7 @@ mod tests {
             (Some(Decimal), "\"0x10\""),
             (Some(Decimal), "\"NaN\""),
             (Some(Decimal), "true"),
-            (Some(Timestamp), "\"2025-12-01\""),
-            (Some(Timestamp), "1764547200"),
+            (Some(Timestamp), "true"),
             (Some(Bytes), "\"*\""),
         ] {
             assert!(value(kind, json).is_err(), "{kind:?} {json}");

@@ -17,6 +17,7 @@ use crate::service::{
 };
 use crate::store::{
     HeldFilter, HoldReason, Store, TablesState, list_held, newer_tables, tables_state,
+    unsupported_time_zone,
 };
 
 /// How long queues are waited for when a running service is to go on with another configuration.
@@ -33,7 +34,7 @@ pub fn check(service: &Service, file: &Path) -> Result<(), Failure> {
     println!("{}: the configuration is valid", file.display());
     let mut found = Findings { problems: Vec::new(), notes: config.notes.clone() };
     let store = config.store();
-    if check_database(&config, &store, &mut found) {
+    if check_database(&config, &store, &mut found) && check_time_zone(&store, &mut found) {
         for name in service.pending(&store) {
             println!("{name}: a migration of the program, which `run` or `migrate` will apply");
         }
@@ -87,6 +88,21 @@ fn check_database(config: &Config, store: &Store, found: &mut Findings) -> bool 
             "{url}: connected; `hapax run` will bring the tables up to date, or `hapax migrate` with a user \
              who may create tables"
         ),
+    }
+    true
+}
+
+/// Whether the server can use the configured zone. No transaction can begin otherwise.
+fn check_time_zone(store: &Store, found: &mut Findings) -> bool {
+    let key = "database.time_zone";
+    match store.try_connection() {
+        Ok(()) => found.notes.extend(store.time_zone_warning().map(|note| Problem::new(key, note))),
+        Err((error, _)) => {
+            if let Some(reason) = unsupported_time_zone(&error) {
+                found.problems.push(Problem::new(key, reason));
+                return false;
+            }
+        }
     }
     true
 }

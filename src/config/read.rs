@@ -153,7 +153,7 @@ fn read_appliers(
     let mut appliers = Vec::with_capacity(specs.len());
     for (index, spec) in specs {
         match DeclaredApplier::new(spec, url.kind()) {
-            Ok(applier) => appliers.push(Arc::new(applier)),
+            Ok(applier) => appliers.push(Arc::new(applier.with_time_zone(url.time_zone()))),
             Err(error) => {
                 let key = format!("applier[{index}].{}", error.key);
                 document.problems.push(Problem::new(key, error.reason));

@@ -11,14 +11,15 @@ use super::{Zone, canonical_number, parse_time};
 
 /// Longest text that is tried in formats other than RFC 3339.
 const MAX_TIME_BYTES: usize = 100;
-/// Numeric dates must begin with the year: 01/03/2026 is in January or in March.
 const YEAR_FIRST: [&str; 5] = ["%Y-%m-%d", "%Y/%m/%d", "%Y.%m.%d", "%Y年%m月%d日", "%Y-%B-%d"];
+const DAY_FIRST: [&str; 3] = ["%d/%m/%Y", "%d-%m-%Y", "%d.%m.%Y"];
+const MONTH_FIRST: [&str; 3] = ["%m/%d/%Y", "%m-%d-%Y", "%m.%d.%Y"];
 const MONTH_NAMED: [&str; 6] =
-    ["%B %d, %Y", "%B %d %Y", "%d %B %Y", "%d-%B-%Y", "%A, %B %d, %Y", "%A %B %d %Y"];
+    ["%B %d, %Y", "%B %d %Y", "%d %B %Y", "%d-%B-%Y", "%A, %B %d, %Y", "%A, %d %B %Y"];
 const TIMES_OF_DAY: [&str; 4] = ["%I:%M:%S%.f %p", "%I:%M %p", "%H:%M:%S%.f", "%H:%M"];
 const NANOS_PER_SECOND: u32 = 1_000_000_000;
 
-/// How a time that is a number, or a string of digits, is read. Other strings describe themselves.
+/// How numbers, strings of digits and dates like 01/03/2026 are read. Other values need no format.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum TimeFormat {
@@ -37,6 +38,10 @@ pub enum TimeFormat {
     EpochDays,
     /// `yyyyMMdd`, optionally followed by `HH`, `mm`, `ss` and `SSS`.
     Compact,
+    /// 01/03/2026 is 1 March.
+    DayFirst,
+    /// 01/03/2026 is 3 January.
+    MonthFirst,
 }
 
 /// Why a value is not a time.
@@ -48,6 +53,10 @@ pub enum TimeError {
     Invalid,
     /// It is a number whose unit cannot be told.
     AmbiguousNumber,
+    /// Its day and month could be exchanged.
+    AmbiguousDate,
+    /// Its year is not between 1 and 9999 in the database's zone.
+    OutOfRange,
     /// It is a number that is not a time in the configured format.
     FormatMismatch,
     /// It is a date where an instant is needed.
@@ -56,6 +65,8 @@ pub enum TimeError {
     Repeated(Zone),
     /// The zone's clocks skip this time.
     Skipped(Zone),
+    /// It has to be sent to the database as a local time that the zone's clocks show twice.
+    RepeatedInSession(Zone),
 }
 
 impl TimeError {
@@ -77,6 +88,17 @@ impl TimeError {
                 "{field} is ambiguous as a time; use RFC 3339, or set {format_setting} to \
                  \"epoch_seconds\", \"epoch_millis\", \"epoch_micros\", \"epoch_nanos\", \
                  \"epoch_days\" or \"compact\""
+            ),
+            Self::AmbiguousDate => format!(
+                "{field} is ambiguous as a date; set {format_setting} to \"day_first\" or \
+                 \"month_first\""
+            ),
+            Self::OutOfRange => format!(
+                "{field} is outside the years 1 to 9999 in database.time_zone; correct the value"
+            ),
+            Self::RepeatedInSession(zone) => format!(
+                "{field} is in the hour that {zone} repeats, which is ambiguous for a TIMESTAMP \
+                 column; use a DATETIME column, or set database.time_zone to a fixed offset"
             ),
             Self::FormatMismatch => format!(
                 "{field} is not a time in the years 1 to 9999 in the format that \
@@ -146,7 +168,7 @@ impl Timestamp {
         if unsigned.splitn(2, '.').all(|part| !part.is_empty() && digits(part) == part.len()) {
             return from_number(text, format);
         }
-        from_text(text)
+        from_text(text, format)
     }
 
     /// The point in time that this is in `zone`. A date stands for its midnight.
@@ -232,8 +254,8 @@ fn compact(digits: &str, nanos: u32) -> Option<Timestamp> {
         .map(Timestamp::Local)
 }
 
-fn from_text(text: &str) -> Result<Timestamp, TimeError> {
-    let (date, rest) = leading_date(text).ok_or(TimeError::Invalid)?;
+fn from_text(text: &str, format: TimeFormat) -> Result<Timestamp, TimeError> {
+    let (date, rest) = leading_date(text, format)?;
     if rest.is_empty() {
         return Ok(Timestamp::Date(date));
     }
@@ -250,17 +272,45 @@ fn from_text(text: &str) -> Result<Timestamp, TimeError> {
     if suffix.is_empty() {
         return Ok(local);
     }
-    let zone = suffix.trim_start().parse().map_err(|_| TimeError::Invalid)?;
+    let zone = zone_suffix(suffix.trim_start()).ok_or(TimeError::Invalid)?;
     local.instant(zone).map(Timestamp::Instant)
 }
 
-fn leading_date(text: &str) -> Option<(NaiveDate, &str)> {
-    // chrono reads a two-digit year as one of the first century.
-    let (formats, first_year): (&[&str], _) = match digits(text) {
-        4 => (&YEAR_FIRST, 1),
-        8 | 14 => (&["%Y%m%d"], 1),
-        _ => (&MONTH_NAMED, 1000),
+/// CST, IST and BST are left out because each names several zones.
+fn zone_suffix(text: &str) -> Option<Zone> {
+    let hours = match text {
+        "PST" => -8,
+        "PDT" | "MST" => -7,
+        "MDT" => -6,
+        "CDT" | "EST" => -5,
+        "EDT" => -4,
+        "WET" => 0,
+        "CET" => 1,
+        "CEST" | "EET" => 2,
+        "EEST" | "MSK" => 3,
+        "HKT" | "SGT" => 8,
+        "JST" | "KST" => 9,
+        _ => return text.parse().ok(),
     };
-    let date = formats.iter().find_map(|format| NaiveDate::parse_and_remainder(text, format).ok());
-    date.filter(|(date, _)| (first_year..=9999).contains(&date.year()))
+    Zone::east(hours * 3600)
+}
+
+fn leading_date(text: &str, format: TimeFormat) -> Result<(NaiveDate, &str), TimeError> {
+    // chrono reads a two-digit year as one of the first century.
+    let first_year = if digits(text) >= 4 { 1 } else { 1000 };
+    let parse = |patterns: &[&str]| {
+        let date = patterns.iter().find_map(|it| NaiveDate::parse_and_remainder(text, it).ok());
+        date.filter(|(date, _)| (first_year..=9999).contains(&date.year()))
+    };
+    let date = match (digits(text), format) {
+        (4, _) => parse(&YEAR_FIRST),
+        (8 | 14, _) => parse(&["%Y%m%d"]),
+        (_, TimeFormat::DayFirst) => parse(&DAY_FIRST),
+        (_, TimeFormat::MonthFirst) => parse(&MONTH_FIRST),
+        _ => match (parse(&DAY_FIRST), parse(&MONTH_FIRST)) {
+            (Some(one), Some(other)) if one != other => return Err(TimeError::AmbiguousDate),
+            (one, other) => one.or(other),
+        },
+    };
+    date.or_else(|| parse(&MONTH_NAMED)).ok_or(TimeError::Invalid)
 }

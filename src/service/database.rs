@@ -9,11 +9,11 @@ use diesel_migrations::EmbeddedMigrations;
 use super::ServiceError;
 use crate::actors::RELAY_CONNECTIONS;
 use crate::admin::{PAGE_CONNECTIONS, Window};
-use crate::config::{Config, Problem, Retention};
+use crate::config::{Config, ConfigError, Problem, Retention};
 use crate::store::{
     DbConnection, Store, StoreError, TablesState, TransactionError, agree_on_rules, concerns,
     connection_limit, forgetting_rules, migrate, migrate_user, newer_tables, tables_state,
-    unknown_queues, unknown_targets,
+    unknown_queues, unknown_targets, unsupported_time_zone,
 };
 
 /// Between two tries to reach the database, and between two lines in the log that say so.
@@ -60,6 +60,9 @@ fn warn(store: &Store, config: &Config) -> Result<(), StoreError> {
         Ok(concerns) => concerns.iter().for_each(|concern| tracing::warn!("database: {concern}")),
         Err(TransactionError::Store(error)) => return Err(error),
         Err(error) => tracing::debug!(%error, "the server's settings could not be looked at"),
+    }
+    if let Some(warning) = store.time_zone_warning() {
+        tracing::warn!("database: {warning}");
     }
     // Events whose statements the database does not understand are held: that is better known before they come.
     for (index, applier) in config.appliers.iter().enumerate() {
@@ -113,6 +116,10 @@ async fn until_connected(
             }
             return Ok(());
         };
+        if let Some(reason) = unsupported_time_zone(&reason) {
+            let problem = Problem::new("database.time_zone", reason);
+            return Err(ConfigError::new(config.places.clone(), vec![problem]).into());
+        }
         if is_refused {
             return Err(ServiceError::Refused(database, reason));
         }

@@ -15,6 +15,8 @@ use super::held::NewHeldMessage;
 use super::outbox::NewOutboxMessage;
 use super::script::Scripts;
 use super::statement::{Statement, Value};
+use super::time_zone::ZoneSample;
+use crate::event::Zone;
 
 /// A connection to a database of some kind.
 pub trait Database: Scripts {
@@ -27,8 +29,19 @@ pub trait Database: Scripts {
     fn verify(&mut self, place: &str) -> QueryResult<()>;
 
     /// Begins a transaction, and puts back what earlier events may have left in the session: all in one
-    /// round trip.
-    fn begin(&mut self, place: &mut String, frame: &Frame) -> QueryResult<()>;
+    /// round trip. `zone` comes from [`Self::zone_setting`].
+    fn begin(&mut self, place: &mut String, zone: &str, frame: &Frame) -> QueryResult<()>;
+
+    /// The SQL value that selects a session time zone. Fails if the server cannot use the zone.
+    fn zone_setting(&mut self, _: Zone) -> QueryResult<String> {
+        Ok(String::new())
+    }
+
+    /// Offsets of the server's default zone over the coming year; none if sessions have no zone.
+    /// May change the zone of the current transaction.
+    fn sample_default_zone(&mut self) -> QueryResult<Vec<ZoneSample>> {
+        Ok(Vec::new())
+    }
 
     /// Whether the transaction was ended by somebody else, as far as that can be told without a round trip. Called once,
     /// before the commit: it may use up what [`Self::begin`] left to tell it by.

@@ -49,6 +49,10 @@ pub struct Kind {
     pub rules: Rules,
     /// Whether it says which types a statement's parameters have, and refuses a value that does not fit.
     pub tells_types: bool,
+    /// Whether it has date and time types.
+    pub has_time_types: bool,
+    /// Whether it accepts a time with a UTC offset for each of these types.
+    pub reads_time_offsets: bool,
     /// Whether its count of changed rows says little of an upsert.
     pub counts_upserts_twice: bool,
     /// Whether a procedure can commit the transaction in which it is called.

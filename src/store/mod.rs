@@ -18,6 +18,8 @@ mod scratch;
 mod script;
 mod session;
 mod statement;
+mod time_column;
+mod time_zone;
 mod url;
 
 pub use activity::{Action, Deed, deeds_with, last_deeds, write_down};
@@ -56,7 +58,17 @@ pub use session::{Abort, Aborted, DatabaseError, overhear, still_open};
 pub use statement::{
     BATCH, Rules, Statement, StatementError, TIME_FORMAT, Value, Verb, names_schema,
 };
+pub use time_column::{TimeType, TimeUse};
+pub use time_zone::unsupported_time_zone;
 pub use url::{DatabaseUrl, DatabaseUrlError};
+
+use crate::event::Zone;
+
+/// The zone that the server gives to other sessions of this user; UTC on SQLite. `None` if the
+/// server is unreachable, or has daylight saving time without reporting an IANA name. Blocks.
+pub fn server_time_zone(store: &Store) -> Option<Zone> {
+    store.default_zone().ok().flatten()
+}
 
 /// How many connections the server grants this user at the same time; `None` where there is no limit.
 ///

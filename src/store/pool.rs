@@ -13,7 +13,9 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use super::database::{ErrorClass, Frame};
 use super::databases::{DbConnection, Kind};
 use super::session::{Abort, Aborted, DatabaseError, Session};
+use super::time_zone;
 use super::url::DatabaseUrl;
+use crate::event::Zone;
 
 /// Longest wait for a connection, unless somebody has less patience.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -85,6 +87,23 @@ impl Store {
     /// Which kind of database it is.
     pub fn kind(&self) -> &'static Kind {
         self.url.kind()
+    }
+
+    /// A warning if times are likely to be stored in another zone than the user expects. Blocks.
+    pub fn time_zone_warning(&self) -> Option<String> {
+        match self.url.time_zone() {
+            None => time_zone::mismatch_warning(self.default_zone().ok()?),
+            Some(zone) if zone == Zone::UTC || self.kind().has_time_types => None,
+            Some(zone) => Some(format!(
+                "times are bound in {zone}, but CURRENT_TIMESTAMP and datetime('now') are always \
+                 UTC on SQLite; add the offset where you use them: datetime('now', '{}')",
+                zone.local(chrono::Utc::now()).offset()
+            )),
+        }
+    }
+
+    pub(super) fn default_zone(&self) -> Result<Option<Zone>, TransactionError> {
+        Ok(time_zone::identify(&self.read_here(|tx| tx.database().sample_default_zone())?))
     }
 
     /// How many pieces of work run at the same time.

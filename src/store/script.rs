@@ -8,9 +8,10 @@ use diesel::result::{Error, QueryResult};
 
 use super::database::{Database, ErrorClass};
 use super::statement::{Met, Statement, Value};
+use super::time_column::TimeUse;
 
 /// Statements that each event of a batch runs, in this order.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Default)]
 pub struct Script {
     /// The statements.
     pub steps: Vec<Step>,
@@ -73,6 +74,9 @@ pub struct Slot {
 
 /// How a database runs scripts.
 pub trait Scripts {
+    /// For each entry of [`Statement::named`], the date or time type that is needed there, if any.
+    fn time_uses(&mut self, statement: &Statement) -> QueryResult<Vec<Option<TimeUse>>>;
+
     /// Lets the database read a script's statements, so that a table or column that they name in vain shows.
     fn plan(&mut self, script: &Script) -> QueryResult<Plan>;
 

@@ -25,6 +25,8 @@ pub struct Session {
     connection: DbConnection,
     /// By what the database tells that the connection still leads where it led at first.
     place: String,
+    /// The SQL value of the time zone that each transaction sets.
+    zone: String,
     used_at: Instant,
     /// Whether it has worked, and was given out without being asked again.
     is_trusted: bool,
@@ -76,8 +78,11 @@ impl Session {
             .mark_place(&url.target())
             .and_then(|place| database.verify(&place).map(|()| place))
             .map_err(ConnectionError::CouldntSetupConfiguration)?;
+        let zone = database
+            .zone_setting(url.time_zone().unwrap_or_default())
+            .map_err(ConnectionError::CouldntSetupConfiguration)?;
         let (used_at, is_trusted, was_used) = (Instant::now(), false, false);
-        Ok(Self { connection, place, used_at, is_trusted, was_used, is_spoilt: false })
+        Ok(Self { connection, place, zone, used_at, is_trusted, was_used, is_spoilt: false })
     }
 
     /// Whether it can still be used.
@@ -103,7 +108,8 @@ impl Session {
     /// # Errors
     /// The database's.
     pub(super) fn begin(&mut self, frame: &Frame) -> Option<Result<(), DatabaseError>> {
-        let Err(error) = self.connection.database().begin(&mut self.place, frame) else {
+        let Err(error) = self.connection.database().begin(&mut self.place, &self.zone, frame)
+        else {
             return Some(Ok(()));
         };
         self.is_spoilt = true;

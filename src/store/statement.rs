@@ -1,11 +1,13 @@
 //! SQL with named parameters, the same on every database: `:name` is a value, never text.
 
 mod bound;
+#[allow(dead_code, reason = "PostgreSQL reports parameter types itself")]
+pub(super) mod destination;
 mod lexer;
 
 use std::borrow::Cow;
 
-use chrono::{DateTime, Utc};
+use chrono::{DateTime, FixedOffset};
 
 pub use self::bound::Bound;
 pub use self::lexer::Rules;
@@ -28,8 +30,8 @@ pub enum Value<'a> {
     Text(Cow<'a, str>),
     /// An array or object, as JSON text.
     Json(Cow<'a, str>),
-    /// A point in time.
-    Time(DateTime<Utc>),
+    /// A point in time, with the offset of the database's zone.
+    Time(DateTime<FixedOffset>),
     /// Bytes.
     Bytes(Vec<u8>),
 }
@@ -65,7 +67,7 @@ impl std::fmt::Display for Value<'_> {
     }
 }
 
-/// How a time is written where it is bound as text, in UTC: to the microsecond, as all databases keep it.
+/// How a time is written where it is bound as text: to the microsecond, as all databases keep it.
 pub const TIME_FORMAT: &str = "%F %T%.6f";
 
 /// What is wrong with a statement.
@@ -162,6 +164,15 @@ impl Statement {
     /// The parameters as they come, one as often as it stands there.
     pub fn named(&self) -> impl Iterator<Item = &str> {
         self.pieces.iter().filter_map(Piece::parameter)
+    }
+
+    /// Calls `new_name` for each entry of [`Self::named`], and renames it if a name is returned.
+    pub fn rename(&mut self, mut new_name: impl FnMut(&str) -> Option<String>) {
+        for piece in &mut self.pieces {
+            if let Some(name) = piece.parameter().and_then(&mut new_name) {
+                *piece = Piece::Parameter(name);
+            }
+        }
     }
 
     /// Whether its rows come in an order that it names.

@@ -577,10 +577,10 @@ async fn what_does_not_fit_is_refused_and_not_bent(kind: Kind) {
             (
                 "CREATE TABLE h (at timestamptz)",
                 "INSERT INTO h VALUES (:at)",
-                r#"{"at":1764540115}"#,
+                r#"{"at":17645401151}"#,
                 false,
             ),
-            ("", "INSERT INTO h VALUES (:at)", r#"{"at":"1764541231"}"#, false),
+            ("", "INSERT INTO h VALUES (:at)", r#"{"at":"1764541231"}"#, true),
             ("", "INSERT INTO h VALUES (:at)", r#"{"at":"20251231"}"#, true),
             ("", "INSERT INTO h VALUES (to_timestamp(:at))", r#"{"at":1764540115}"#, true),
             (

@@ -1,6 +1,7 @@
 //! All that MySQL and MariaDB do differently.
 
 mod script;
+mod time;
 
 use std::collections::{HashMap, HashSet};
 use std::fmt::Write;
@@ -18,7 +19,7 @@ use diesel_migrations::{EmbeddedMigrations, embed_migrations};
 
 use super::answers::{DueRow, Number, OWN_TABLES, Sentence, Time};
 use super::{DbConnection, Kind};
-use crate::event::hex;
+use crate::event::{Zone, hex};
 use crate::store::claim::{EventKey, Hash, KeptPayload, KnownClaim, NewClaim, StoredClaim};
 use crate::store::database::{
     Claimed, Column, Database, DatedClaim, ErrorClass, Frame, NotCommitted,
@@ -28,6 +29,7 @@ use crate::store::outbox::NewOutboxMessage;
 use crate::store::schema::{held_message, processed_event_payload};
 use crate::store::session::at_primary;
 use crate::store::statement::{Rules, Statement, Value};
+use crate::store::time_zone::ZoneSample;
 
 /// MySQL and MariaDB.
 pub const KIND: Kind = Kind {
@@ -45,6 +47,8 @@ pub const KIND: Kind = Kind {
         other_parameters: false,
     },
     tells_types: false,
+    has_time_types: true,
+    reads_time_offsets: false,
     counts_upserts_twice: true,
     procedures_commit: true,
     has_one_writer: false,
@@ -229,7 +233,7 @@ impl Database for MysqlConnection {
     /// that were committed so. Without notes (in which line of a procedure an error arose, on MariaDB) the last condition is the
     /// error. It also makes each commit a write, so that one that found only duplicates
     /// waits for a replica as that of their claims did.
-    fn begin(&mut self, place: &mut String, frame: &Frame) -> QueryResult<()> {
+    fn begin(&mut self, place: &mut String, zone: &str, frame: &Frame) -> QueryResult<()> {
         let limit = frame.statement_timeout;
         let (seconds, millis) = (limit.as_secs_f64(), limit.as_millis());
         let idle = frame.longest_pause().as_secs();
@@ -237,7 +241,7 @@ impl Database for MysqlConnection {
         // (MySQL that of SELECT alone, so the waits for rows and tables are limited, too), and how long a session may stand still
         // (MySQL also between transactions, where the pool notices).
         let mut sql = format!(
-            "SET NAMES utf8mb4; SET SESSION autocommit = 0, time_zone = '+00:00', sql_mode = '{SQL_MODE}',
+            "SET NAMES utf8mb4; SET SESSION autocommit = 0, time_zone = {zone}, sql_mode = '{SQL_MODE}',
                  foreign_key_checks = 1, unique_checks = 1, sql_notes = 0, {LANGUAGE}, @hapax_error = 0, innodb_lock_wait_timeout = {LOCK_SECONDS}
                  /*M!100101 , max_statement_time = {seconds} */
                  /*M!100301 , idle_transaction_timeout = {idle} */
@@ -288,6 +292,14 @@ impl Database for MysqlConnection {
             self,
         ) = Default::default();
         Ok(())
+    }
+
+    fn zone_setting(&mut self, zone: Zone) -> QueryResult<String> {
+        time::zone_setting(self, zone)
+    }
+
+    fn sample_default_zone(&mut self) -> QueryResult<Vec<ZoneSample>> {
+        time::sample_default_zone(self)
     }
 
     fn run_over(&mut self, statement: &Statement, batch: &Value<'_>) -> QueryResult<usize> {

@@ -1,6 +1,7 @@
 //! All that PostgreSQL does differently.
 
 mod script;
+mod time;
 
 use std::collections::{HashMap, HashSet};
 use std::path::Path;
@@ -22,6 +23,7 @@ use diesel_migrations::{EmbeddedMigrations, embed_migrations};
 
 use super::answers::{DueRow, Number, OWN_TABLES, Sentence, Time};
 use super::{DbConnection, Kind};
+use crate::event::Zone;
 use crate::store::claim::{EventKey, Hash, KeptPayload, KnownClaim, NewClaim, StoredClaim};
 use crate::store::database::{
     Claimed, Column, Database, DatedClaim, ErrorClass, Frame, NotCommitted,
@@ -30,6 +32,7 @@ use crate::store::held::NewHeldMessage;
 use crate::store::outbox::{Emission, NewOutboxMessage};
 use crate::store::schema::{held_message, processed_event_payload};
 use crate::store::statement::{Rules, Statement, Value};
+use crate::store::time_zone::ZoneSample;
 
 /// Where the URL does not say otherwise, a server that has gone without a word is noticed within half a minute.
 const TIME_LIMITS: &[(&str, u32)] = &[
@@ -56,6 +59,8 @@ pub const KIND: Kind = Kind {
         other_parameters: false,
     },
     tells_types: true,
+    has_time_types: true,
+    reads_time_offsets: true,
     counts_upserts_twice: false,
     procedures_commit: false,
     has_one_writer: false,
@@ -146,7 +151,7 @@ fn open(url: &str) -> Result<PgConnection, ConnectionError> {
 /// What a session may have kept from earlier events (settings, temporary tables, locks) goes, and all
 /// that a transaction needs is said in it: a server or role may default to other values.
 const CLEAN: &str =
-    "RESET ROLE; RESET ALL; SET TIME ZONE 'UTC'; SET client_encoding = 'UTF8'; DISCARD TEMP; DISCARD SEQUENCES;
+    "RESET ROLE; RESET ALL; SET client_encoding = 'UTF8'; DISCARD TEMP; DISCARD SEQUENCES;
     SELECT pg_advisory_unlock_all()";
 
 /// Where no applier takes part. A plan that was made while a table was empty would read all of it for long after, so it is to find
@@ -197,8 +202,8 @@ impl Database for PgConnection {
         self.batch_execute("BEGIN READ WRITE; COMMIT")
     }
 
-    fn begin(&mut self, place: &mut String, frame: &Frame) -> QueryResult<()> {
-        let begun = AnsiTransactionManager::begin_transaction_sql(self, &begin(place, frame));
+    fn begin(&mut self, place: &mut String, zone: &str, frame: &Frame) -> QueryResult<()> {
+        let begun = AnsiTransactionManager::begin_transaction_sql(self, &begin(place, zone, frame));
         match begun {
             Err(error) if !place.is_empty() && is_unknown_statement(&error) => {
                 self.batch_execute("ROLLBACK")?;
@@ -208,7 +213,7 @@ impl Database for PgConnection {
                 );
                 self.set_prepared_statement_cache_size(CacheSize::Disabled);
                 place.clear();
-                AnsiTransactionManager::begin_transaction_sql(self, &begin(place, frame))
+                AnsiTransactionManager::begin_transaction_sql(self, &begin(place, zone, frame))
             }
             begun => begun,
         }
@@ -249,6 +254,14 @@ impl Database for PgConnection {
             }
             _ => error,
         })
+    }
+
+    fn zone_setting(&mut self, zone: Zone) -> QueryResult<String> {
+        time::zone_setting(self, zone)
+    }
+
+    fn sample_default_zone(&mut self) -> QueryResult<Vec<ZoneSample>> {
+        time::sample_default_zone(self)
     }
 
     fn run_over(&mut self, statement: &Statement, batch: &Value<'_>) -> QueryResult<usize> {
@@ -357,8 +370,8 @@ impl Database for PgConnection {
     ) -> QueryResult<Vec<(i64, i32)>> {
         let rows: Vec<DueRow> = diesel::sql_query(
             "SELECT id, tries FROM held_message
-             WHERE consumer = $1 AND event_type = $2 AND next_try <= statement_timestamp()
-                 AND queue = ANY ($3)
+             WHERE consumer = $1 AND event_type = $2
+                 AND next_try <= statement_timestamp() AT TIME ZONE 'UTC' AND queue = ANY ($3)
              ORDER BY next_try LIMIT $4 FOR UPDATE SKIP LOCKED",
         )
         .bind::<Text, _>(consumer)
@@ -372,7 +385,8 @@ impl Database for PgConnection {
     fn lease_held(&mut self, ids: &[i64], lease: i64) -> QueryResult<()> {
         diesel::sql_query(
             "UPDATE held_message SET tries = tries + 1,
-                 next_try = clock_timestamp() + ($2 + id % 60) * interval '1 second'
+                 next_try = (clock_timestamp() AT TIME ZONE 'UTC')
+                     + ($2 + id % 60) * interval '1 second'
              WHERE id = ANY ($1)",
         )
         .bind::<Array<BigInt>, _>(ids)
@@ -530,13 +544,14 @@ impl Database for PgConnection {
     }
 }
 
-fn begin(place: &str, frame: &Frame) -> String {
+fn begin(place: &str, zone: &str, frame: &Frame) -> String {
     let millis = frame.statement_timeout.as_millis();
     let lock_millis = if frame.claims.len() > 1 { LOCK_MILLIS_OF_SEVERAL } else { LOCK_MILLIS };
     let prepared = if place.is_empty() { "" } else { "EXECUTE " };
     let own = if frame.claims.is_empty() { BY_INDEX } else { "" };
     format!(
         "BEGIN ISOLATION LEVEL READ COMMITTED READ WRITE; {prepared}{place}; {CLEAN};
+         SET TIME ZONE {zone};
          SET LOCAL hapax.transaction = 'ours'; SET hapax.committed = '{}'; {own}
          SET LOCAL statement_timeout = {millis}; SET LOCAL lock_timeout = {lock_millis};
          SET LOCAL idle_in_transaction_session_timeout = {}",
@@ -661,7 +676,8 @@ impl QueryFragment<Pg> for InsertClaims<'_> {
     fn walk_ast<'b>(&'b self, mut out: AstPass<'_, 'b, Pg>) -> QueryResult<()> {
         out.push_sql(
             "INSERT INTO processed_event (event_key, digest, event_type, message_id, occurred_at, \
-             event_time, processed_at) SELECT k, d, t, m, o, e, coalesce(p, clock_timestamp()) FROM unnest(",
+             event_time, processed_at) SELECT k, d, t, m, o, e, \
+             coalesce(p, clock_timestamp() AT TIME ZONE 'UTC') FROM unnest(",
         );
         out.push_bind_param::<Array<SqlUuid>, _>(&self.keys)?;
         out.push_sql(", ");
@@ -752,7 +768,6 @@ impl QueryFragment<Pg> for InsertOutgoing<'_> {
         out.push_bind_param::<Array<Timestamp>, _>(&self.created_at)?;
         out.push_sql("), unnest(");
         out.push_bind_param::<Array<Nullable<Text>>, _>(&self.traceparents)?;
-        // An applier may have changed the session's time zone.
         out.push_sql(
             "), (clock_timestamp() AT TIME ZONE 'UTC') + interval '1 microsecond' * unnest(",
         );

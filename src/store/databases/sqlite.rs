@@ -1,6 +1,7 @@
 //! All that SQLite does differently.
 
 mod script;
+mod time;
 
 use chrono::{DateTime, NaiveDateTime, TimeDelta, Utc};
 use diesel::connection::{AnsiTransactionManager, SimpleConnection};
@@ -41,6 +42,8 @@ pub const KIND: Kind = Kind {
         other_parameters: true,
     },
     tells_types: false,
+    has_time_types: false,
+    reads_time_offsets: false,
     counts_upserts_twice: false,
     procedures_commit: false,
     has_one_writer: true,
@@ -106,7 +109,7 @@ impl Database for SqliteConnection {
     /// Takes the write lock at the start: a transaction that reads first and writes later would fail at the
     /// write when another one came in between. The savepoint tells whether it is still the same at the
     /// end.
-    fn begin(&mut self, place: &mut String, frame: &Frame) -> QueryResult<()> {
+    fn begin(&mut self, place: &mut String, _: &str, frame: &Frame) -> QueryResult<()> {
         self.verify(place)?;
         let begin = if frame.only_reads { "BEGIN" } else { "BEGIN IMMEDIATE" };
         AnsiTransactionManager::begin_transaction_sql(self, &format!("{begin}; SAVEPOINT hapax"))

@@ -47,6 +47,18 @@ pub fn parse(sql: &str, rules: Rules) -> Result<Statement, StatementError> {
     }
 }
 
+/// The tokens of a statement that [`parse`] accepted, without white space and comments.
+pub fn tokens(sql: &str, rules: Rules) -> impl Iterator<Item = &str> {
+    let mut lexer = Lexer { rest: sql, rules, text: String::new(), pieces: Vec::new() };
+    let tokens = std::iter::from_fn(move || {
+        let before = lexer.rest;
+        lexer.next().ok()??;
+        Some(before[..before.len() - lexer.rest.len()].trim())
+    });
+    let is_comment = |token: &str| ["--", "#", "/*"].iter().any(|start| token.starts_with(start));
+    tokens.filter(move |token| !token.is_empty() && !is_comment(token))
+}
+
 /// Where the databases' lexical rules differ.
 #[derive(Debug, Clone, Copy)]
 pub struct Rules {

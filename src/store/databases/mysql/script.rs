@@ -16,7 +16,8 @@ use super::super::answers::{ColumnOf, Number, Sentence};
 use super::{class_of_number, push_hex};
 use crate::store::database::{Database, ErrorClass};
 use crate::store::script::{Failure, Plan, Script, Scripts, Shown, Step, columns_changed};
-use crate::store::statement::{Bound, TIME_FORMAT, Value, Verb, names_schema};
+use crate::store::statement::{Bound, Statement, TIME_FORMAT, Value, Verb, names_schema};
+use crate::store::time_column::TimeUse;
 
 /// Digits of a DECIMAL, and those of them behind the point, that MySQL and MariaDB both keep (their manuals).
 const MAX_DIGITS: (usize, usize) = (65, 30);
@@ -37,6 +38,10 @@ const COLUMNS: &str = "SELECT table_name AS of_table, CASE WHEN data_type LIKE '
     FROM information_schema.columns WHERE table_schema = coalesce(?, DATABASE()) AND column_name = ?";
 
 impl Scripts for MysqlConnection {
+    fn time_uses(&mut self, statement: &Statement) -> QueryResult<Vec<Option<TimeUse>>> {
+        super::time::uses(self, statement)
+    }
+
     fn plan(&mut self, script: &Script) -> QueryResult<Plan> {
         for step in &script.steps {
             let text = quoted(&step.statement.sql(|_| "?".to_owned()));
@@ -74,6 +79,11 @@ impl Scripts for MysqlConnection {
             }
             Ok(found.into_iter().collect())
         })?;
+        for step in &script.steps {
+            for (table, column) in super::time::used_columns(self, &step.statement)? {
+                met.entry((table.schema, table.name)).or_default().insert(column);
+            }
+        }
         // The comment is for MariaDB since 10.6, which has all that the block needs.
         let has_blocks: Number =
             diesel::sql_query("SELECT 0 /*M!100600 + 1 */ AS number").get_result(self)?;
@@ -291,8 +301,13 @@ fn unchanged(connection: &mut MysqlConnection, met: &Met) -> String {
     let mut conditions = Vec::with_capacity(met.len());
     for ((schema, table), columns) in met {
         let schema = schema.as_ref().map_or(String::new(), |schema| format!("`{schema}`."));
-        let kind =
-            |name: &String| format!("COLLATION(MAX(`{name}`)), IFNULL(MAX(`{name}`), 1) / 3");
+        // The length tells DATE from DATETIME.
+        let kind = |name: &String| {
+            format!(
+                "COLLATION(MAX(`{name}`)), IFNULL(MAX(`{name}`), 1) / 3, \
+                 LENGTH(IFNULL(MAX(`{name}`), DATE '2000-01-01'))"
+            )
+        };
         let kinds: Vec<String> = columns.iter().map(kind).collect();
         let kinds = kinds.join(", ");
         let look = format!(
@@ -400,7 +415,7 @@ impl QueryFragment<Mysql> for Bound<'_> {
     }
 }
 
-/// JSON is text in the connection's utf8mb4; a time is text in the session's time zone, which is UTC.
+/// JSON is text in the connection's utf8mb4; a time is text in the session's time zone.
 impl ToSql<Nullable<Text>, Mysql> for Value<'_> {
     fn to_sql<'b>(&'b self, out: &mut Output<'b, '_, Mysql>) -> diesel::serialize::Result {
         use std::io::Write;

@@ -4,7 +4,6 @@
 
 use std::fmt::Write;
 
-use chrono::DateTime;
 use diesel::connection::SimpleConnection;
 use diesel::pg::{Pg, PgConnection};
 use diesel::prelude::*;
@@ -16,7 +15,8 @@ use diesel::sql_types::{Array, Bool, Jsonb, Nullable, Text};
 use super::super::answers::Sentence;
 use super::{NO_PARTITION, class_of_state, sqlstate};
 use crate::store::script::{Failure, Plan, Script, Scripts, Shown, Slot, Step};
-use crate::store::statement::{Bound, TIME_FORMAT, Value, Verb};
+use crate::store::statement::{Bound, Statement, TIME_FORMAT, Value, Verb};
+use crate::store::time_column::TimeUse;
 
 /// SQLSTATE of an event that changed another number of rows than it must.
 const WRONG_ROWS: &str = "HPX01";
@@ -34,6 +34,10 @@ const PARAMETER_TYPES: &str = "SELECT parameter_types::text[] AS types, ARRAY(
     ) AS base_types FROM pg_prepared_statements WHERE name = $1";
 
 impl Scripts for PgConnection {
+    fn time_uses(&mut self, statement: &Statement) -> QueryResult<Vec<Option<TimeUse>>> {
+        super::time::uses(self, statement)
+    }
+
     fn plan(&mut self, script: &Script) -> QueryResult<Plan> {
         let (mut types, mut base_types) = (Vec::new(), Vec::new());
         for step in &script.steps {
@@ -42,14 +46,9 @@ impl Scripts for PgConnection {
                 base_types.push(Vec::new());
                 continue;
             }
-            let sql = numbered(step);
-            let prepared = format!("hapax_{:016x}", rand::random::<u64>());
             // As which type a batch is bound.
             let given = if step.statement.is_of_batch() { "(jsonb)" } else { "" };
-            self.batch_execute(&format!("PREPARE {prepared}{given} AS {sql}"))?;
-            let found: Types =
-                diesel::sql_query(PARAMETER_TYPES).bind::<Text, _>(&prepared).get_result(self)?;
-            self.batch_execute(&format!("DEALLOCATE {prepared}"))?;
+            let found = parameter_types(self, given, &numbered(step))?;
             types.push(found.types);
             base_types.push(found.base_types);
         }
@@ -116,16 +115,30 @@ impl Scripts for PgConnection {
     }
 }
 
+/// The types that the server infers for the placeholders of `sql`, after those `given`.
+pub(super) fn parameter_types(
+    connection: &mut PgConnection,
+    given: &str,
+    sql: &str,
+) -> QueryResult<Types> {
+    let prepared = format!("hapax_{:016x}", rand::random::<u64>());
+    connection.batch_execute(&format!("PREPARE {prepared}{given} AS {sql}"))?;
+    let found =
+        diesel::sql_query(PARAMETER_TYPES).bind::<Text, _>(&prepared).get_result(connection)?;
+    connection.batch_execute(&format!("DEALLOCATE {prepared}"))?;
+    Ok(found)
+}
+
 #[derive(QueryableByName)]
-struct Types {
+pub(super) struct Types {
     #[diesel(sql_type = Array<Text>)]
     types: Vec<String>,
     #[diesel(sql_type = Array<Text>)]
-    base_types: Vec<String>,
+    pub base_types: Vec<String>,
 }
 
 /// The number of a name among those that came so far, counted from 1.
-fn number_of(names: &mut Vec<String>, name: &str) -> usize {
+pub(super) fn number_of(names: &mut Vec<String>, name: &str) -> usize {
     let known = names.iter().position(|known| known == name);
     1 + known.unwrap_or_else(|| {
         names.push(name.to_owned());
@@ -164,11 +177,8 @@ diesel::define_sql_function! {
 
 /// What is wrong with a value that PostgreSQL would take, but for something else than it is.
 fn misfit(value: &Value<'_>, sql_type: &str) -> Option<&'static str> {
-    // 1764540115 would be the 15th of January 176454.
-    let is_time = sql_type == "date" || sql_type.starts_with("time");
-    // 20251201 is a date.
-    let is_date = sql_type == "date" && matches!(value, Value::Integer(10_000_000..100_000_000));
-    if is_time && !is_date && matches!(value, Value::Integer(_) | Value::Decimal(_)) {
+    // Values for the other time types have been converted.
+    if sql_type == "time with time zone" && matches!(value, Value::Integer(_) | Value::Decimal(_)) {
         return Some("a number is to be a time; to_timestamp(:name) makes one of seconds");
     }
     let Value::Text(text) = value else { return None };
@@ -184,20 +194,6 @@ fn misfit(value: &Value<'_>, sql_type: &str) -> Option<&'static str> {
         "bytea" => Some(
             "a text is to be bytes; if it is Base64, say so below [applier.parameters]: { type = \"bytes\" }",
         ),
-        // "now", "tomorrow"; of "1764540115" the last digits would be month and day.
-        "date" | "timestamp with time zone" | "timestamp without time zone"
-            if !text.trim().starts_with(|c: char| c.is_ascii_digit())
-                || text.trim().len() != 8 && text.trim().bytes().all(|c| c.is_ascii_digit()) =>
-        {
-            Some("a text that is no time is to be one")
-        }
-        // PostgreSQL would leave the zone out.
-        "date" | "timestamp without time zone"
-            if DateTime::parse_from_rfc3339(text).is_err()
-                && text.get(11..).is_some_and(names_zone) =>
-        {
-            Some("a time with a zone is not as in RFC 3339")
-        }
         "time without time zone" if names_zone(text) => {
             Some("a time with a zone is to be one without")
         }
@@ -425,7 +421,11 @@ fn push_element(out: &mut String, value: &Value<'_>, sql_type: &str) {
         Value::Boolean(value) => _ = write!(out, "{value}"),
         Value::Integer(number) => _ = write!(out, "{number}"),
         Value::Decimal(digits) => out.push_str(digits),
-        Value::Time(time) => _ = write!(out, "\"{}+00\"", time.format(TIME_FORMAT)),
+        Value::Time(time) => {
+            let is_whole_hours = time.offset().local_minus_utc() % 3600 == 0;
+            let offset = time.format(if is_whole_hours { "%:::z" } else { "%::z" });
+            _ = write!(out, "\"{}{offset}\"", time.format(TIME_FORMAT));
+        }
         Value::Bytes(bytes) => {
             out.push_str("\"\\\\x");
             bytes.iter().for_each(|byte| _ = write!(out, "{byte:02x}"));
@@ -433,13 +433,6 @@ fn push_element(out: &mut String, value: &Value<'_>, sql_type: &str) {
         }
         Value::Text(text) if is_json => {
             push_quoted(out, &serde_json::to_string(text).expect("text can be written"));
-        }
-        // PostgreSQL would leave the zone out.
-        Value::Text(text) if matches!(sql_type, "date" | "timestamp without time zone") => {
-            match DateTime::parse_from_rfc3339(text) {
-                Ok(time) => _ = write!(out, "\"{}\"", time.to_utc().format(TIME_FORMAT)),
-                Err(_) => push_quoted(out, text),
-            }
         }
         Value::Text(text) | Value::Json(text) => push_quoted(out, text),
     }

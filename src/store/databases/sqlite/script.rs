@@ -11,7 +11,8 @@ use diesel::sqlite::{Sqlite, SqliteConnection};
 use super::super::answers::{ColumnOf, Number, Sentence};
 use crate::store::database::ErrorClass;
 use crate::store::script::{Failure, Plan, Script, Scripts, Shown, Step};
-use crate::store::statement::{Bound, TIME_FORMAT, Value};
+use crate::store::statement::{Bound, Statement, TIME_FORMAT, Value};
+use crate::store::time_column::TimeUse;
 
 /// What columns of a name hold, by its rules for types (<https://www.sqlite.org/datatype3.html>), but for those that mean times,
 /// mostly.
@@ -23,6 +24,10 @@ const COLUMNS: &str = "SELECT s.name AS of_table, CASE WHEN c.type LIKE '%INT%' 
     WHERE s.type = 'table' AND lower(c.name) = lower(?)";
 
 impl Scripts for SqliteConnection {
+    fn time_uses(&mut self, statement: &Statement) -> QueryResult<Vec<Option<TimeUse>>> {
+        super::time::uses(self, statement)
+    }
+
     fn plan(&mut self, script: &Script) -> QueryResult<Plan> {
         for step in &script.steps {
             let sql = step.statement.sql(|_| "NULL".to_owned());

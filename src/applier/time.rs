@@ -1,0 +1,148 @@
+//! Converts values for date and time columns, so that the database never guesses a format or zone.
+
+use chrono::{DateTime, Datelike, FixedOffset, NaiveDateTime, NaiveTime, Timelike, Utc};
+
+use crate::event::{TimeError, TimeFormat, Timestamp, Zone};
+use crate::store::{Kind, TIME_FORMAT, TimeType, TimeUse, Value};
+
+/// The use of a parameter that is declared as a time.
+pub const INSTANT: TimeUse = TimeUse { time_type: TimeType::Instant, is_conditional: false };
+
+/// How an applier's database stores times.
+#[derive(Debug, Clone, Copy)]
+pub struct Storage {
+    /// `database.time_zone`.
+    pub zone: Option<Zone>,
+    /// Whether the database has date and time types. SQLite stores any value as it is given.
+    has_time_types: bool,
+    /// Whether it accepts a time with an offset for every time type.
+    reads_offsets: bool,
+}
+
+impl Storage {
+    pub fn of(database: &Kind) -> Self {
+        let (has_time_types, reads_offsets) =
+            (database.has_time_types, database.reads_time_offsets);
+        Self { zone: None, has_time_types, reads_offsets }
+    }
+
+    pub fn zones(self, payload: Zone) -> Zones {
+        Zones { payload, database: self.zone.unwrap_or_default() }
+    }
+
+    /// Whether values are converted for their columns. On SQLite that needs a setting: existing
+    /// rows are in the producer's format, and would not compare correctly with converted ones.
+    pub fn converts(self, payload: Zone, format: Option<TimeFormat>) -> bool {
+        self.has_time_types || self.zone.is_some() || payload != Zone::UTC || format.is_some()
+    }
+
+    /// The text of an event's time within `:batch`.
+    pub fn batch_text(self, time: DateTime<Utc>) -> String {
+        let zone = self.zone.unwrap_or_default();
+        let local = zone.local(time);
+        let offset = if self.reads_offsets && zone != Zone::UTC { "%:z" } else { "" };
+        format!("{}{}", local.format(TIME_FORMAT), local.format(offset))
+    }
+}
+
+/// The zones between which an event's times are converted.
+#[derive(Debug, Clone, Copy)]
+pub struct Zones {
+    /// The zone of payload times that have none.
+    pub payload: Zone,
+    /// The zone of columns that have none.
+    pub database: Zone,
+}
+
+impl Zones {
+    /// `timestamp` in the database's zone. A calendar date is the same day in every zone.
+    fn in_database(self, timestamp: Timestamp) -> Result<DateTime<FixedOffset>, TimeError> {
+        let is_date = matches!(timestamp, Timestamp::Date(_));
+        let time = timestamp.instant(if is_date { self.database } else { self.payload })?;
+        Ok(self.database.local(time))
+    }
+}
+
+/// The setting that gives the format of the parameter `name`.
+pub fn format_setting(name: &str) -> String {
+    let quote = if name.contains('.') { "\"" } else { "" };
+    format!("parameters.{quote}{name}{quote}.time_format")
+}
+
+/// `value` in the form that the database reads exactly as the type of `target`.
+pub fn for_column<'a>(
+    value: &Value<'a>,
+    format: TimeFormat,
+    target: TimeUse,
+    zones: Zones,
+) -> Result<Value<'a>, TimeError> {
+    let text = match value {
+        Value::Null => return Ok(Value::Null),
+        Value::Time(time) => return render(Timestamp::Instant(time.to_utc()), target, zones),
+        Value::Text(text) => text.as_ref(),
+        Value::Decimal(digits) => digits,
+        Value::Integer(number) => &number.to_string(),
+        Value::Boolean(_) => return Err(TimeError::WrongType("a boolean")),
+        Value::Json(_) => return Err(TimeError::WrongType("an array or an object")),
+        Value::Bytes(_) => return Err(TimeError::WrongType("binary data")),
+    };
+    if is_placeholder(text, target) {
+        return Ok(value.clone());
+    }
+    match Timestamp::parse(text, format) {
+        Err(_) if target.time_type == TimeType::TimeOfDay && is_time_of_day(value) => {
+            Ok(value.clone())
+        }
+        timestamp => render(timestamp?, target, zones),
+    }
+}
+
+/// Whether `text` stands for "no time": MySQL's zero date, or a value that the statement tests for.
+fn is_placeholder(text: &str, target: TimeUse) -> bool {
+    let is_blank = !text.contains(|c| matches!(c, '1'..='9'));
+    is_blank && text.starts_with("0000-00-00")
+        || target.is_conditional && (is_blank || text == "-1")
+}
+
+/// `07:30`, `073000`, or a duration such as `-100:00:00`, which MySQL's TIME also holds.
+fn is_time_of_day(value: &Value<'_>) -> bool {
+    let Value::Text(text) = value else { return false };
+    match text.split_once(':') {
+        Some((hours, _)) => hours.split_whitespace().all(|part| part.parse::<i16>().is_ok()),
+        None => text.len() == 6 && NaiveTime::parse_from_str(text, "%H%M%S").is_ok(),
+    }
+}
+
+fn render(
+    timestamp: Timestamp,
+    target: TimeUse,
+    zones: Zones,
+) -> Result<Value<'static>, TimeError> {
+    let local: NaiveDateTime = match (target.time_type, timestamp) {
+        (TimeType::SessionInstant(session), _) => {
+            let local = session.local(zones.in_database(timestamp)?.to_utc()).naive_local();
+            session.instants(local).single().ok_or(TimeError::RepeatedInSession(session))?;
+            local
+        }
+        (TimeType::TimeOfDay, Timestamp::Date(_)) => return Err(TimeError::DateOnly),
+        (_, Timestamp::Date(date)) => date.into(),
+        _ => zones.in_database(timestamp)?.naive_local(),
+    };
+    if !(1..=9999).contains(&local.year()) {
+        return Err(TimeError::OutOfRange);
+    }
+    if target.time_type == TimeType::Instant {
+        return zones.in_database(timestamp).map(Value::Time);
+    }
+    // SQLite, and NULLIF on MySQL, compare these as text, so they are written in the usual form.
+    let has_fraction = local.nanosecond() >= 1_000;
+    let pattern = match (target.time_type, timestamp) {
+        (TimeType::Date, _) | (TimeType::DateOrDateTime, Timestamp::Date(_)) => "%F",
+        (_, Timestamp::Date(_)) if target.is_conditional => "%F",
+        (TimeType::TimeOfDay, _) if has_fraction => "%T%.6f",
+        (TimeType::TimeOfDay, _) => "%T",
+        _ if has_fraction => "%F %T%.6f",
+        _ => "%F %T",
+    };
+    Ok(Value::Text(local.format(pattern).to_string().into()))
+}
