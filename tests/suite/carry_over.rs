@@ -4,7 +4,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use crate::common::{
-    Database, Kind, POINTS_APPLIER, Prepared, client, config_text, emulator, hapax, let_recurse,
+    Database, Kind, POINTS_APPLIER, Prepared, client, config_text, emulator, hapax, number_series,
     points, run, send_all, until_empty,
 };
 use hapax::Config;
@@ -121,11 +121,9 @@ async fn carrying_over_goes_on_where_it_was_killed(kind: Kind) {
             row("'old-' || i", "decode(repeat('00', 32), 'hex')")
         ),
         Kind::Mysql => format!(
-            "{} INSERT INTO processed_event ({columns})
-             WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < {CLAIMS})
-             SELECT {} FROM n",
-            let_recurse(CLAIMS),
-            row("CONCAT('old-', i)", "REPEAT(CHAR(0), 32)")
+            "INSERT INTO processed_event ({columns})
+             SELECT {} FROM {}",
+row("CONCAT('old-', i)", "REPEAT(CHAR(0), 32)"), number_series(CLAIMS)
         ),
     });
     let file = database.folder.path().join("hapax.toml");

@@ -241,7 +241,7 @@ async fn a_full_disk_is_nobodys_event(kind: Kind) {
 
 /// Another connection would not do better, and there would be no end of them.
 #[test]
-fn a_transaction_that_cannot_begin_is_refused() {
+fn a_transaction_that_cannot_begin_is_refused_on_mysql() {
     let database = Database::new(Kind::Mysql);
     database.batch(
         "SET SESSION max_heap_table_size = 16384; DROP TABLE IF EXISTS processed_event_open;
@@ -313,9 +313,14 @@ async fn violations_of_the_schema_are_told_apart(kind: Kind) {
         "CREATE TABLE child (parent BIGINT NOT NULL, FOREIGN KEY (parent) REFERENCES account (id))",
     );
     let store = database.store();
+    let checked = transaction(&store, |tx| run(tx, "INSERT INTO c VALUES (0)"));
+    if database.is_mysql_5_7() {
+        checked.expect("MySQL 5.7 ignores CHECK constraints");
+    } else {
+        assert_class(checked, Never);
+    }
     for (sql, class) in [
         ("INSERT INTO account VALUES (2, NULL)", Never),
-        ("INSERT INTO c VALUES (0)", Never),
         // The row that is in the way may go, and the parent may come.
         ("INSERT INTO account VALUES (1, 0)", Later),
         ("INSERT INTO child VALUES (9)", Later),

@@ -43,6 +43,7 @@ crate::on_each_database!(
     an_instance_without_the_retention_obeys_it,
     a_queue_keeps_its_identity_when_its_name_at_the_endpoint_changes,
     what_a_trigger_says_is_not_taken_for_the_databases_trouble,
+    events_stamped_a_year_ahead_forget_nothing,
 );
 
 /// A database, a queue, and the program's configuration file.
@@ -388,12 +389,17 @@ async fn the_first_messages_of_a_cause_can_come_at_the_same_moment(kind: Kind) {
 
 /// MariaDB tells after an error in which line of the procedure it arose.
 #[test]
-fn what_a_procedure_meets_is_known_by_its_own_number() {
+fn what_a_procedure_meets_is_known_by_its_own_number_on_mysql() {
     common::block_on(async {
         let world = World::with_procedure(
             "UPDATE account SET balance = balance + points WHERE id = account",
         );
-        world.database.execute("ALTER TABLE account ADD CHECK (balance < 100)");
+        // 5.7 ignores CHECK, so there the column's range rejects the value.
+        world.database.execute(if world.database.is_mysql_5_7() {
+            "ALTER TABLE account MODIFY balance TINYINT NOT NULL"
+        } else {
+            "ALTER TABLE account ADD CHECK (balance < 100)"
+        });
         world.deliver(&[points("evt-1", 1, 1_000), points("evt-2", 1, 1)]).await;
         assert_eq!(
             (world.database.held(), world.database.balance(1)),
@@ -404,7 +410,7 @@ fn what_a_procedure_meets_is_known_by_its_own_number() {
 
 /// A procedure that settles its own errors would do so each time.
 #[test]
-fn what_ended_its_transaction_alone_is_not_tried_again() {
+fn what_ended_its_transaction_alone_is_not_tried_again_on_mysql() {
     for end in ["", "SIGNAL SQLSTATE '45000' SET MESSAGE_TEXT = 'it is settled';"] {
         common::block_on(what_ended_its_transaction_so_is_not_tried_again(end));
     }
@@ -435,7 +441,7 @@ async fn what_ended_its_transaction_so_is_not_tried_again(end: &str) {
 
 /// In company, too, it is known which of them did it: each of them does it once.
 #[test]
-fn events_that_end_their_transaction_take_effect_once_each() {
+fn events_that_end_their_transaction_take_effect_once_each_on_mysql() {
     common::block_on(async {
         let world = World::with_procedure(
             "BEGIN
@@ -485,7 +491,7 @@ async fn who_discards_what_was_applied_meanwhile_is_told(kind: Kind) {
 
 /// An ordinary procedure with a transaction of its own, as a declared statement calls it.
 #[test]
-fn a_procedure_that_commits_loses_nothing() {
+fn a_procedure_that_commits_loses_nothing_on_mysql() {
     common::block_on(async {
         let world = World::with_procedure(
             "BEGIN
@@ -646,7 +652,7 @@ async fn a_correction_that_comes_too_late_leaves_nothing_held(kind: Kind) {
 
 /// A procedure that commits would do so for good.
 #[test]
-fn what_could_not_be_taken_back_is_not_tried() {
+fn what_could_not_be_taken_back_is_not_tried_on_mysql() {
     common::block_on(async {
         let mut world = World::new(Kind::Mysql);
         world.deliver(&[points("evt-1", 99, 5)]).await;
@@ -675,7 +681,7 @@ fn what_could_not_be_taken_back_is_not_tried() {
 
 /// Long transactions of others are in nobody's way.
 #[test]
-fn what_is_unclear_is_settled_beside_a_long_transaction() {
+fn what_is_unclear_is_settled_beside_a_long_transaction_on_mysql() {
     common::block_on(async {
         let world = World { more: String::new(), ..World::new(Kind::Mysql) };
         let statement = "CREATE TABLE IF NOT EXISTS monthly (id INT)";
@@ -853,24 +859,19 @@ fn a_database_file_that_is_replaced_is_noticed_before_anything_is_deleted() {
 }
 
 /// Nor do as many as it takes to witness a time.
-#[test]
-fn events_stamped_a_year_ahead_forget_nothing() {
-    common::block_on(async {
-        for kind in [Kind::Sqlite, Kind::Postgres, Kind::Mysql] {
-            let mut world = World::new(kind);
-            let more = "rewind = \"0s\"\nmax_unacked = \"60s\"\n";
-            world.more = format!("{more}{POINTS_APPLIER}{RETENTION}");
-            let recent = dated("recent", Utc::now() - TimeDelta::hours(3));
-            let bodies = [vec![recent.clone()], witnesses()].concat();
-            world.deliver(&bodies).await;
-            let next_year = Utc::now() + TimeDelta::days(365);
-            let ahead = (0..=100).map(|number| dated(&format!("ahead-{number}"), next_year));
-            world.deliver(&ahead.collect::<Vec<_>>()).await;
-            assert_eq!(world.database.held().len(), 0, "they are applied like any other");
-            world.purge().await;
-            world.deliver(&[recent, dated("new", Utc::now())]).await;
-            assert_eq!(world.database.balance(1), 204, "{kind:?}");
-            assert_eq!(world.database.held().len(), 0);
-        }
-    });
+async fn events_stamped_a_year_ahead_forget_nothing(kind: Kind) {
+    let mut world = World::new(kind);
+    let more = "rewind = \"0s\"\nmax_unacked = \"60s\"\n";
+    world.more = format!("{more}{POINTS_APPLIER}{RETENTION}");
+    let recent = dated("recent", Utc::now() - TimeDelta::hours(3));
+    let bodies = [vec![recent.clone()], witnesses()].concat();
+    world.deliver(&bodies).await;
+    let next_year = Utc::now() + TimeDelta::days(365);
+    let ahead = (0..=100).map(|number| dated(&format!("ahead-{number}"), next_year));
+    world.deliver(&ahead.collect::<Vec<_>>()).await;
+    assert_eq!(world.database.held().len(), 0, "they are applied like any other");
+    world.purge().await;
+    world.deliver(&[recent, dated("new", Utc::now())]).await;
+    assert_eq!(world.database.balance(1), 204, "{kind:?}");
+    assert_eq!(world.database.held().len(), 0);
 }

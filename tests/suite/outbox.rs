@@ -529,7 +529,7 @@ fn several_messages_of_a_query_need_an_order() {
 
 /// MySQL compares a text and a number as floating-point numbers, which are alike after 17 digits.
 #[test]
-fn the_query_of_a_message_finds_the_rows_that_its_event_means() {
+fn the_query_of_a_message_finds_the_rows_that_its_event_means_on_mysql() {
     let database = Database::new(Kind::Mysql).with_accounts(1);
     database.batch(
         "CREATE TABLE item (order_no VARCHAR(40), cents BIGINT);

@@ -83,16 +83,24 @@ fn connections_that_share_sessions_run_their_own_statements() {
     }
 }
 
-/// A MariaDB, and its replica, which is a second behind.
+/// A primary and its replica, which lags by one second.
 fn primary_and_replica() -> [PrivateServer; 2] {
     let start = |options: [&str; 3]| {
         PrivateServer::start_with(Kind::Mysql, |_| options.map(str::to_owned).to_vec())
     };
     let primary = start(["--log-bin=changes", "--binlog-format=ROW", "--server-id=1"]);
     let replica = start(["--read-only=ON", "--skip-slave-start", "--server-id=2"]);
-    Database::on(&replica).batch(&format!(
-        "CHANGE MASTER TO MASTER_HOST = '127.0.0.1', MASTER_PORT = {}, MASTER_USER = 'root', MASTER_DELAY = 1;
-         START SLAVE",
+    let database = Database::on(&replica);
+    // MySQL 8.0.23 introduced the new keywords, and 8.4 removed the old ones.
+    let (change, source, role) = if database.is_mariadb() || database.is_mysql_5_7() {
+        ("MASTER", "MASTER", "SLAVE")
+    } else {
+        ("REPLICATION SOURCE", "SOURCE", "REPLICA")
+    };
+    database.batch(&format!(
+        "CHANGE {change} TO {source}_HOST = '127.0.0.1', {source}_PORT = {},
+             {source}_USER = 'root', {source}_DELAY = 1;
+         START {role}",
         primary.port()
     ));
     [primary, replica]
@@ -100,7 +108,7 @@ fn primary_and_replica() -> [PrivateServer; 2] {
 
 /// A claim that is looked for at the replica is not there yet.
 #[test]
-fn a_proxy_that_sends_reads_to_a_replica_is_no_danger() {
+fn a_proxy_that_sends_reads_to_a_replica_is_no_danger_on_mysql() {
     block_on(events_are_applied_once_behind_a_splitter());
 }
 

@@ -6,7 +6,7 @@ use std::time::Instant;
 
 use crate::common::{
     DEADLINE, Database, Diary, Kind, POINTS_APPLIER, Prepared, client, config_text, emulator,
-    hapax, let_recurse, parse_config, run, send_all, try_config, until_empty,
+    hapax, number_series, parse_config, run, send_all, try_config, until_empty,
 };
 use chrono::{DateTime, TimeDelta, Utc};
 use hapax::actors::Purge;
@@ -292,14 +292,13 @@ fn fill(database: &Database, claims: i64) {
              FROM generate_series(1, {claims}) AS i"
         ),
         Kind::Mysql => format!(
-            "{} INSERT INTO processed_event ({columns})
-             WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < {claims})
+            "INSERT INTO processed_event ({columns})
              SELECT UNHEX(LEFT(SHA2(i, 256), 32)), REPEAT(CHAR(0), 16), {number}, 'Msg', '{text}',
-                    '{text}' + INTERVAL i * 1000 MICROSECOND FROM n;
+                    '{text}' + INTERVAL i * 1000 MICROSECOND FROM {};
              INSERT INTO processed_event_time
              SELECT event_type, event_time, event_key FROM processed_event
              WHERE event_time < '{text}' + INTERVAL 1 DAY",
-            let_recurse(claims),
+            number_series(claims),
         ),
     });
 }

@@ -1,6 +1,6 @@
 //! The store against real databases.
 
-use crate::common::{Database, Kind, PrivateServer, let_recurse, store_with};
+use crate::common::{Database, Kind, PrivateServer, number_series, store_with};
 use chrono::TimeDelta;
 use diesel::connection::{SimpleConnection, TransactionManager};
 use diesel::prelude::*;
@@ -182,7 +182,7 @@ async fn a_transaction_that_ended_within_is_not_taken_for_committed(kind: Kind) 
 
 /// Some errors have no number of their own.
 #[test]
-fn errors_are_known_whatever_language_the_server_speaks() {
+fn errors_are_known_whatever_language_the_server_speaks_on_mysql() {
     let server = PrivateServer::start_with(Kind::Mysql, |_| vec!["--lc-messages=de_DE".into()]);
     let store = Database::on(&server).store();
     store.run_alone(migrate).unwrap().unwrap();
@@ -466,18 +466,17 @@ async fn what_others_have_taken_meanwhile_is_theirs(kind: Kind) {
     assert_eq!(take(60).len(), 1);
 }
 
-/// Rows that a transaction's session has read so far, on MariaDB.
+/// Rows that a transaction's session has read so far, on MySQL or MariaDB.
 fn rows_read(tx: &mut Tx) -> QueryResult<f64> {
     #[derive(QueryableByName)]
-    struct Read {
-        #[diesel(sql_type = diesel::sql_types::Text)]
+    struct Counter {
+        #[diesel(sql_type = diesel::sql_types::Text, column_name = "Value")]
         value: String,
     }
-    let sql =
-        "SELECT CAST(sum(variable_value) AS CHAR) AS value FROM information_schema.session_status
-               WHERE variable_name LIKE 'Handler_read%'";
-    let read: QueryResult<Read> = diesel::sql_query(sql).get_result(tx);
-    read.map(|read| read.value.parse().unwrap())
+    let counters: Vec<Counter> =
+        diesel::sql_query("SHOW SESSION STATUS LIKE 'Handler_read%'").load(tx)?;
+    assert!(!counters.is_empty(), "the server reports no Handler_read counters");
+    Ok(counters.iter().map(|counter| counter.value.parse::<f64>().unwrap()).sum())
 }
 
 const BACKLOG: i64 = 5_000;
@@ -486,15 +485,11 @@ const BACKLOG: i64 = 5_000;
 #[test]
 fn the_message_before_another_is_found_by_index_on_mysql() {
     let (database, store) = migrated(Kind::Mysql);
-    if !database.is_mariadb() {
-        return;
-    }
     database.batch(&format!(
-        "{} INSERT INTO outbox_message
+        "INSERT INTO outbox_message
              (message_key, consumer, target, event_id, event_type, ordering_key, payload, detail, created_at, next_try)
-         WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < {BACKLOG})
-         SELECT UNHEX(LEFT(SHA2(i, 256), 32)), 'c', 't', i, 'e', 'k', '1', '', '2026-01-01', '2026-01-01' FROM n",
-        let_recurse(BACKLOG)
+         SELECT UNHEX(LEFT(SHA2(i, 256), 32)), 'c', 't', i, 'e', 'k', '1', '', '2026-01-01', '2026-01-01' FROM {}",
+        number_series(BACKLOG)
     ));
     let lease = TimeDelta::seconds(60);
     let taken = store.transact_here(|tx| {
@@ -511,18 +506,14 @@ fn the_message_before_another_is_found_by_index_on_mysql() {
 #[test]
 fn what_is_held_is_found_by_index_on_mysql() {
     let (database, store) = migrated(Kind::Mysql);
-    if !database.is_mariadb() {
-        return;
-    }
     database.batch(&format!(
-        "{} INSERT INTO held_cause (id, consumer, event_type, reason, cause, messages, bytes, first_held_at, last_held_at)
+        "INSERT INTO held_cause (id, consumer, event_type, reason, cause, messages, bytes, first_held_at, last_held_at)
          VALUES (1, 'c', 'e', 'failing', '', {BACKLOG}, 0, '2026-01-01', '2026-01-01');
          INSERT INTO held_message (consumer, queue, hold_key, message_id, event_id, event_type, reason, detail, body, copies,
                                    first_held_at, last_held_at, next_try, cause)
-         WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < {BACKLOG})
          SELECT 'c', 'q', UNHEX(SHA2(i, 256)), i, i, 'e', 'failing', '', '', 1, '2026-01-01', '2026-01-01', '2100-01-01', 1
-         FROM n; ANALYZE TABLE held_message",
-        let_recurse(BACKLOG)
+         FROM {}; ANALYZE TABLE held_message",
+        number_series(BACKLOG)
     ));
     let work = store.transact_here(|tx| {
         let before = rows_read(tx)?;

@@ -169,6 +169,11 @@ impl Database {
         self.kind == Kind::Mysql && self.number("SELECT VERSION() LIKE '%MariaDB%'") == 1
     }
 
+    /// MySQL 5.7 ignores CHECK constraints and has no JSON_TABLE.
+    pub fn is_mysql_5_7(&self) -> bool {
+        self.kind == Kind::Mysql && self.number("SELECT VERSION() LIKE '5.7.%'") == 1
+    }
+
     pub fn processed(&self) -> i64 {
         self.number("SELECT count(*) FROM processed_event")
     }
@@ -353,11 +358,15 @@ pub fn other_sessions(connection: &mut hapax::Tx, kind: Kind, text: &str) -> Vec
     all.into_iter().filter(is_meant).map(|row| row.id).collect()
 }
 
-/// Makes MySQL and MariaDB, which end a recursive query after 1,000 rounds, go on for `rounds`.
-pub fn let_recurse(rounds: i64) -> String {
-    format!(
-        "SET SESSION /*M!100101 max_recursive_iterations */ /*!80000 cte_max_recursion_depth */ = {rounds};"
-    )
+/// A derived table `n` whose column `i` holds 1 to `count`. MySQL 5.7 has no recursive queries.
+pub fn number_series(count: i64) -> String {
+    let digits: Vec<_> = (0..10).map(|digit| format!("SELECT {digit} AS digit")).collect();
+    let digits = digits.join(" UNION ALL ");
+    let (terms, tables): (Vec<_>, Vec<_>) = (0..=(count - 1).max(1).ilog10())
+        .map(|n| (format!("{} * d{n}.digit", 10_i64.pow(n)), format!("({digits}) AS d{n}")))
+        .unzip();
+    let (sum, tables) = (terms.join(" + "), tables.join(", "));
+    format!("(SELECT 1 + {sum} AS i FROM {tables} ORDER BY i LIMIT {count}) AS n")
 }
 
 /// Makes a test of each function on each database, in a module a backend.

@@ -144,6 +144,8 @@ impl PrivateServer {
         let start = Instant::now();
         while TcpStream::connect(("127.0.0.1", self.port)).is_err() {
             let log = || std::fs::read_to_string(self.log()).unwrap();
+            let exit = self.process.borrow_mut().as_mut().unwrap().try_wait().unwrap();
+            assert!(exit.is_none(), "the server exited during startup: {}", log());
             assert!(start.elapsed() < super::DEADLINE, "the server does not listen: {}", log());
             std::thread::sleep(Duration::from_millis(20));
         }
