@@ -33,6 +33,19 @@ get_promtool() {
         dpkg -x prometheus_*.deb . && rm prometheus_*.deb)
 }
 
+# Installs a conda-forge package into its own folder, unless an earlier call completed there.
+get_from_conda() { # get_from_conda FOLDER SPEC
+    [ ! -e "$1/is-complete" ] || return 0
+    if ! command -v micromamba >/dev/null; then
+        echo "cannot install $2: micromamba is not on PATH; see tests/README.md" >&2
+        return 1
+    fi
+    echo "installing from conda-forge: $2" >&2
+    rm -rf "$1"
+    timeout --foreground 15m micromamba create --yes --quiet --prefix "$1" \
+        --override-channels --channel conda-forge "$2" >&2 && touch "$1/is-complete"
+}
+
 # python_with NAME MODULE PACKAGE…: sets `python` to that of an environment target/NAME which has these packages.
 python_with() {
     local folder=$PWD/target/$1 module=$2
