@@ -4,11 +4,9 @@
 
 use std::borrow::Cow;
 use std::collections::HashSet;
-use std::fmt;
+use std::ops::Range;
 
-use serde::Deserialize;
-use serde::de::{Deserializer, MapAccess, Visitor};
-use serde_json::value::RawValue;
+use serde::de::IgnoredAny;
 
 use super::Malformed;
 
@@ -66,6 +64,12 @@ impl<'a> Json<'a> {
         }
     }
 
+    /// The position of this value in `source`, the text that it was parsed from.
+    pub(super) fn range_in(&self, source: &str) -> Range<usize> {
+        let start = self.text.as_ptr() as usize - source.as_ptr() as usize;
+        start..start + self.text.len()
+    }
+
     /// The kind of value, for messages.
     pub fn kind(&self) -> &'static str {
         match self.node {
@@ -79,96 +83,117 @@ impl<'a> Json<'a> {
     }
 }
 
-/// Reads one JSON text.
+/// Parses one JSON text, in time linear in its length.
 ///
 /// # Errors
 /// Not JSON, a duplicate key, or nested deeper than [`MAX_DEPTH`].
 pub fn parse(text: &str) -> Result<Json<'_>, Malformed> {
-    let trimmed = text.trim_matches([' ', '\t', '\n', '\r']);
-    match trimmed.as_bytes().first() {
-        Some(b'{' | b'[' | b'"') => build(trimmed, 0),
-        // What `build` takes for granted of other values.
-        _ => build(read::<&RawValue>(text)?.get(), 0),
-    }
+    serde_json::from_str::<IgnoredAny>(text)
+        .map_err(|error| Malformed::new(format!("not JSON: {error}")))?;
+    TreeBuilder { text, position: 0 }.value(0)
 }
 
-/// Up to here, comparing each key with each is quicker than hashing them.
+/// `text` as a JSON string.
+pub(super) fn quote(text: &str) -> String {
+    serde_json::to_string(text).expect("a string can always be serialized")
+}
+
+/// Up to this many keys, comparing all pairs is faster than hashing.
 const FEW_KEYS: usize = 16;
 
-fn has_duplicates(members: &[(Text<'_>, &RawValue)]) -> bool {
+fn has_duplicates(members: &[(Cow<'_, str>, Json<'_>)]) -> bool {
     if members.len() > FEW_KEYS {
         let mut keys = HashSet::with_capacity(members.len());
-        return !members.iter().all(|(Text(key), _)| keys.insert(key.as_ref()));
+        return !members.iter().all(|(key, _)| keys.insert(key.as_ref()));
     }
-    let is_before = |at: usize| members[..at].iter().any(|(Text(key), _)| *key == members[at].0.0);
-    (1..members.len()).any(is_before)
+    (1..members.len()).any(|at| members[..at].iter().any(|(key, _)| *key == members[at].0))
 }
 
-fn build(text: &str, depth: usize) -> Result<Json<'_>, Malformed> {
-    if depth > MAX_DEPTH {
-        return Err(Malformed::new(format!("the JSON is nested deeper than {MAX_DEPTH} levels")));
-    }
-    let node = match text.as_bytes()[0] {
-        b'n' => Node::Null,
-        b't' => Node::Bool(true),
-        b'f' => Node::Bool(false),
-        b'"' => Node::String(read::<Text>(text)?.0),
-        b'[' => Node::Array(
-            read::<Vec<&RawValue>>(text)?
-                .into_iter()
-                .map(|element| build(element.get(), depth + 1))
-                .collect::<Result<_, _>>()?,
-        ),
-        b'{' => Node::Object(build_object(text, depth)?),
-        _ => Node::Number(text),
-    };
-    Ok(Json { text, node })
+/// Builds the tree of a text that serde_json has validated. serde_json exposes the source text of
+/// a value only by skipping over it, which would rescan the input once per level of nesting.
+struct TreeBuilder<'a> {
+    text: &'a str,
+    position: usize,
 }
 
-fn build_object(text: &str, depth: usize) -> Result<Vec<(Cow<'_, str>, Json<'_>)>, Malformed> {
-    let Members(members) = read(text)?;
-    if has_duplicates(&members) {
-        return Err(Malformed::new("an object of the JSON has a duplicate key"));
-    }
-    members
-        .into_iter()
-        .map(|(Text(key), value)| Ok((key, build(value.get(), depth + 1)?)))
-        .collect()
-}
-
-fn read<'a, T: Deserialize<'a>>(text: &'a str) -> Result<T, Malformed> {
-    serde_json::from_str(text).map_err(|error| Malformed::new(format!("not JSON: {error}")))
-}
-
-#[derive(Deserialize)]
-struct Text<'a>(#[serde(borrow)] Cow<'a, str>);
-
-/// An object's members, duplicates included.
-struct Members<'a>(Vec<(Text<'a>, &'a RawValue)>);
-
-impl<'de> Deserialize<'de> for Members<'de> {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        struct MembersVisitor;
-
-        impl<'de> Visitor<'de> for MembersVisitor {
-            type Value = Members<'de>;
-
-            fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                f.write_str("an object")
-            }
-
-            fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Self::Value, A::Error> {
-                let mut members = Vec::new();
-                while let Some(member) = map.next_entry()? {
-                    members.push(member);
-                }
-                Ok(Members(members))
+impl<'a> TreeBuilder<'a> {
+    /// Skips whitespace and separators, and returns the first byte of the next token.
+    fn peek(&mut self) -> u8 {
+        loop {
+            match self.text.as_bytes()[self.position] {
+                b' ' | b'\t' | b'\n' | b'\r' | b',' | b':' => self.position += 1,
+                byte => return byte,
             }
         }
+    }
 
-        deserializer.deserialize_map(MembersVisitor)
+    fn value(&mut self, depth: usize) -> Result<Json<'a>, Malformed> {
+        if depth > MAX_DEPTH {
+            return Err(Malformed(format!("the JSON is nested deeper than {MAX_DEPTH} levels")));
+        }
+        let first = self.peek();
+        let start = self.position;
+        let node = match first {
+            b'"' => Node::String(self.string()?),
+            b'[' => self.array(depth)?,
+            b'{' => self.object(depth)?,
+            _ => self.literal(),
+        };
+        Ok(Json { text: &self.text[start..self.position], node })
+    }
+
+    fn array(&mut self, depth: usize) -> Result<Node<'a>, Malformed> {
+        self.position += 1;
+        let mut elements = Vec::new();
+        while self.peek() != b']' {
+            elements.push(self.value(depth + 1)?);
+        }
+        self.position += 1;
+        Ok(Node::Array(elements))
+    }
+
+    fn object(&mut self, depth: usize) -> Result<Node<'a>, Malformed> {
+        self.position += 1;
+        let mut members = Vec::new();
+        while self.peek() != b'}' {
+            members.push((self.string()?, self.value(depth + 1)?));
+        }
+        self.position += 1;
+        if has_duplicates(&members) {
+            return Err(Malformed::new("an object of the JSON has a duplicate key"));
+        }
+        Ok(Node::Object(members))
+    }
+
+    fn string(&mut self) -> Result<Cow<'a, str>, Malformed> {
+        let start = self.position;
+        let mut strings = serde_json::Deserializer::from_str(&self.text[start..]).into_iter();
+        let Some(Ok(Text(text))) = strings.next() else {
+            // The only defect of a string that validation lets through.
+            return Err(Malformed(format!(
+                "not JSON: the string at byte {start} contains an unpaired surrogate escape"
+            )));
+        };
+        self.position += strings.byte_offset();
+        Ok(text)
+    }
+
+    fn literal(&mut self) -> Node<'a> {
+        let rest = &self.text[self.position..];
+        let ends = |byte: u8| matches!(byte, b',' | b']' | b'}' | ..=b' ');
+        let length = rest.bytes().position(ends).unwrap_or(rest.len());
+        self.position += length;
+        match &rest[..length] {
+            "null" => Node::Null,
+            "true" => Node::Bool(true),
+            "false" => Node::Bool(false),
+            number => Node::Number(number),
+        }
     }
 }
+
+#[derive(serde::Deserialize)]
+struct Text<'a>(#[serde(borrow)] Cow<'a, str>);
 
 #[cfg(test)]
 mod tests {
