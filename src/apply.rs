@@ -87,7 +87,7 @@ pub struct Candidate<'a> {
     /// The message that brought it.
     pub message_id: &'a str,
     /// The message's body, as far as a person may have discarded such a one.
-    pub body: &'a str,
+    pub body: &'a [u8],
     /// The row of `held_message` that it comes from, if it does.
     pub held: Option<Held<'a>>,
     /// Whether a transaction of it ended before hapax could commit it: then its claim is no proof that it
@@ -694,7 +694,7 @@ fn release_held(
 impl<'a> Candidate<'a> {
     /// One that comes for the first time, and not from the table.
     pub fn new(event: &'a Event, queue: &'a str, message_id: &'a str) -> Self {
-        let body = "";
+        let body = &[];
         Self { event, queue, message_id, body, held: None, is_doubtful: false, again: None }
     }
 
@@ -729,13 +729,17 @@ fn is_copy(key: &EventKey, event: &Event, claim: &KnownClaim, known: &KnownClaim
 /// Whether a claim with this digest, opened, is of an event with this type and payload. Digests of claims from before version 3 of
 /// the tables cover the event's time, where that is fixed with the id.
 pub fn is_of(event: &Event, claimed: &Hash) -> bool {
-    let is_with_time = |time| event.digest.with_time(time).0.starts_with(claimed);
-    event.digest.0.starts_with(claimed) || event.occurred_at.is_some_and(is_with_time)
+    event.digests().any(|digest| {
+        let is_with_time = |time| digest.with_time(time).0.starts_with(claimed);
+        digest.0.starts_with(claimed) || event.occurred_at.is_some_and(is_with_time)
+    })
 }
 
 /// Whether a payload that a person had written is this event's.
 pub fn has_payload(event: &Event, written: &str) -> bool {
-    let digest = |payload: Payload| Digest::of(&event.event_type, &payload.json()).ok();
+    let ignored = event.ignored_fields.as_deref().unwrap_or_default();
+    let digest =
+        |payload: Payload| Digest::without(ignored, &event.event_type, &payload.json()).ok();
     Payload::new(written).ok().and_then(digest) == Some(event.digest)
 }
 
@@ -745,7 +749,7 @@ fn was_decided(
     consumer: &str,
     Candidate { event, body, held, .. }: &Candidate<'_>,
 ) -> diesel::QueryResult<bool> {
-    let body = held.map_or(body.as_bytes(), |held| &held.message.body);
+    let body = held.map_or(*body, |held| &held.message.body);
     let was_so = |made: HeldDecision| match made.payload.as_deref() {
         Some(payload) => has_payload(event, payload),
         None => {

@@ -71,6 +71,7 @@ mod signals;
 #[doc(hidden)]
 pub mod store;
 pub mod test;
+mod urlencoded;
 mod within;
 
 pub use actors::{Observation, Observer};

@@ -1,6 +1,7 @@
 //! Assembles the parts, and starts them.
 
 mod database;
+mod id_settings;
 mod running;
 
 use std::net::SocketAddr;
@@ -17,6 +18,7 @@ use crate::applier::{Applier, Error, Event, Registry};
 use crate::by_hand::ByHand;
 use crate::cmq::{Client, CmqError, CredentialProvider, ProviderError};
 use crate::config::{Admin, Config, ConfigError, Problem};
+use crate::event::Decoder;
 use crate::http::with_causes;
 use crate::outbox::Carrier;
 use crate::store::{Connection, Store, StoreError};
@@ -25,6 +27,8 @@ use crate::store::{Connection, Store, StoreError};
 pub(crate) use database::{
     Retaining, check_retention, forgotten_queues, forgotten_targets, server_concerns,
 };
+#[cfg(feature = "cli")]
+pub(crate) use id_settings::id_changes;
 use running::Begun;
 pub use running::RunningService;
 
@@ -142,6 +146,23 @@ impl Service {
         self
     }
 
+    /// Decodes the bodies of a queue with a function, for example to decrypt them or to convert
+    /// protobuf to JSON. The queue's `envelope` is applied to the result.
+    ///
+    /// The function receives the body exactly as the queue delivered it. It must return the same
+    /// result for the same body, and must not wait for other services. After an error or a panic
+    /// the message is held as `malformed` with its original bytes. A later call for the same queue
+    /// replaces the function.
+    pub fn decoder(
+        mut self,
+        queue: &str,
+        decode: impl Fn(&[u8]) -> Result<Vec<u8>, Error> + Send + Sync + 'static,
+    ) -> Self {
+        let decoder = Decoder::new(move |body| decode(body).map_err(|error| error.to_string()));
+        self.registry.decoders.insert(queue.to_owned(), decoder);
+        self
+    }
+
     /// Brings the program's own tables up to date, by what diesel's `embed_migrations!` made: at each start, and by the
     /// command `migrate`. Their history is where diesel's command line has it, and apart from that of hapax's tables.
     pub fn migrations(self, migrations: EmbeddedMigrations) -> Self {
@@ -236,8 +257,10 @@ impl Service {
         if !problems.is_empty() {
             return Err(ConfigError::new(config.places, problems).into());
         }
-        config.notes.iter().for_each(|note| tracing::warn!("{}", config.places.tell(note)));
         let registry = self.full_registry(&config)?;
+        for note in config.notes.iter().chain(&config.envelope_warnings(&registry)) {
+            tracing::warn!("{}", config.places.tell(note));
+        }
         let Self { observer, migrations, .. } = self;
         Ok(RunningService::start(Plan { config, registry, observer, migrations, received }))
     }
@@ -300,6 +323,7 @@ async fn begin(plan: Plan, metrics: Arc<Metrics>, window: Window) -> Result<Begu
             (Some(traces), Some(sending))
         }
     };
+    let on_empty = Arc::new(metrics.empty_message_counter());
     let observer: Observer = Arc::new(move |observation| {
         metrics.observe(observation);
         if let Some(traces) = &traces {
@@ -311,7 +335,8 @@ async fn begin(plan: Plan, metrics: Arc<Metrics>, window: Window) -> Result<Begu
     let url = &config.database.url;
     let of_page = || Store::with_patience(url.clone(), 1, PAGE_PATIENCE);
     let (reading, by_hand) = (of_page(), Arc::new(ByHand::new(&registry, &config, of_page())));
-    let actors = Actors::start(Parts { config, registry, clients, carriers, observer, received });
+    let actors =
+        Actors::start(Parts { config, registry, clients, carriers, observer, on_empty, received });
     let (board, eye) = (actors.board(), actors.eye());
     window.show(Insight { board, eye, event_types, reading, by_hand });
     Ok(Begun { actors, sending, drain_timeout })

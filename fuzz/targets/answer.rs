@@ -10,6 +10,7 @@ pub fn answer(bytes: &[u8]) {
     let _ = answer::received(bytes);
     let _ = answer::deleted_list(bytes);
     let Ok(messages) = answer::received_list(bytes) else { return };
-    let told = serde_json::json!({ "code": 0, "msgInfoList": messages }).to_string();
+    let list = serde_json::to_string(&messages).unwrap();
+    let told = format!(r#"{{"code":0,"msgInfoList":{list}}}"#);
     assert_eq!(answer::received_list(told.as_bytes()), Ok(messages));
 }

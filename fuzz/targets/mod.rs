@@ -12,7 +12,7 @@ pub type Target = fn(&[u8]);
 /// Each by its name, which is also that of its folder in `fuzz/corpus`.
 pub const TARGETS: [(&str, Target); 4] = [
     ("answer", answer::answer),
-    ("body", |bytes| text(bytes, body::body)),
+    ("body", body::body),
     ("config", |bytes| text(bytes, config::config)),
     ("digest", |bytes| text(bytes, digest::digest)),
 ];

@@ -53,7 +53,13 @@ impl Handler<Apply> for Applier {
         // Not a future of the actor's: the answer is sent whatever becomes of the actor.
         tokio::task::spawn_blocking(move || {
             let begin = Instant::now();
-            let candidates: Vec<Candidate<'_>> = messages.iter().filter_map(candidate).collect();
+            let bodies: Vec<_> =
+                messages.iter().map(|message| message.body.stored_body()).collect();
+            let candidates: Vec<Candidate<'_>> = messages
+                .iter()
+                .zip(&bodies)
+                .filter_map(|(message, body)| candidate(message, body))
+                .collect();
             let verdicts = apply_batch(&application, &candidates, time_limit);
             drop(candidates);
             observe(&application, &observer, &messages, &verdicts, begin.elapsed());
@@ -73,13 +79,13 @@ impl Handler<Apply> for Applier {
     }
 }
 
-fn candidate(message: &Waiting<Delivery>) -> Option<Candidate<'_>> {
+fn candidate<'a>(message: &'a Waiting<Delivery>, body: &'a [u8]) -> Option<Candidate<'a>> {
     let delivery = &message.body;
     Some(Candidate {
         event: delivery.event.as_ref().ok()?,
         queue: &delivery.queue.name,
         message_id: &delivery.message.msg_id,
-        body: &delivery.message.msg_body,
+        body,
         held: delivery.held.as_deref().map(|message| Held {
             message,
             was_not_applied: false,

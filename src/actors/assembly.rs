@@ -13,7 +13,7 @@ use super::mind::{Input, Mind, Settings};
 use super::observer::Observer;
 use super::purger::{Purge, Purger};
 use super::received::Received;
-use super::receiver::{EventTypes, Receiver, USUAL_VISIBILITY, read};
+use super::receiver::{Intake, OnEmpty, Receiver, USUAL_VISIBILITY};
 use super::relay::{Committed, Finish, OutboxTable, Relay};
 use super::router::{Happened, Others, Router, View, Watch};
 use super::supervisor::{Board, Crew, Supervisor};
@@ -45,6 +45,8 @@ pub struct Parts {
     pub carriers: Vec<Arc<Carrier>>,
     /// Who is told what happens.
     pub observer: Observer,
+    /// Counts messages without events.
+    pub on_empty: OnEmpty,
     /// What others have left.
     pub received: Received,
 }
@@ -162,10 +164,9 @@ fn begin(
 ) -> (Addr<Router>, Option<Addr<Relay>>) {
     let Parts { config, registry, clients, observer, received, .. } = parts;
     let event_types = registry.event_types();
-    let queues: Vec<Arc<Queue>> = config.queues.iter().cloned().map(Arc::new).collect();
+    let queues: Vec<Arc<Queue>> = config.queues_for(registry).into_iter().map(Arc::new).collect();
     let numbers = event_types.iter().cloned().enumerate().map(|(number, name)| (name, number));
-    let ignored = config.ignored_event_types.clone();
-    let known = Arc::new(EventTypes { known: numbers.collect(), ignored });
+    let intake = Arc::new(Intake { known: numbers.collect(), on_empty: parts.on_empty.clone() });
     let now = Instant::now();
     let names: Vec<&str> = queues.iter().map(|queue| queue.name.as_str()).collect();
     let messages = received.elsewhere(&names);
@@ -181,7 +182,7 @@ fn begin(
             let (queue, messages) = (queue.name.as_str(), left.len());
             tracing::info!(queue, messages, "going on with what was received before");
         }
-        let messages = read(number, queue, &known, left, now.into(), USUAL_VISIBILITY);
+        let messages = intake.read(number, queue, left, now.into(), USUAL_VISIBILITY);
         mind.handle(now, Input::Left { messages });
     }
     let relay = begin_relay(parts, crew);
@@ -220,10 +221,10 @@ fn begin(
         };
         let receiver = |(number, (queue, client)): (usize, (&Arc<Queue>, &Client))| {
             let (name, queue) = (format!("receiver/{}", queue.name), queue.clone());
-            let (client, known) = (client.with_own_connections(), known.clone());
+            let (client, intake) = (client.with_own_connections(), intake.clone());
             let (router, observer, received) = (router.clone(), observer.clone(), received.clone());
             crew.start(name, |_| {
-                Receiver::new(number, queue, client, known, router, observer, received)
+                Receiver::new(number, queue, client, intake, router, observer, received)
             })
         };
         let others = Others {

@@ -1,6 +1,8 @@
 //! A message on its way through the actors, with all that they need of it.
 
-use std::sync::Arc;
+use std::borrow::Cow;
+use std::collections::HashSet;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use tokio::time::Instant;
@@ -8,7 +10,7 @@ use tokio::time::Instant;
 use super::mind::{EventType, Message, Source};
 use crate::cmq;
 use crate::config::Queue;
-use crate::event::Event;
+use crate::event::{Content, Element, Event, Part};
 use crate::store::{HeldMessage, HoldReason};
 
 /// What the Router's mind carries and never looks at. Cheap to clone.
@@ -20,6 +22,9 @@ pub struct Delivery {
     pub message: Arc<cmq::Message>,
     /// What is in the body, or why there is none.
     pub event: Result<Arc<Event>, String>,
+    /// Whether it is deleted without being applied: an ignored type, or an empty split array.
+    pub is_ignored: bool,
+    split: Option<Arc<SplitElement>>,
     /// When it came into memory.
     pub received_at: Instant,
     /// The row that it comes from, if it does.
@@ -30,39 +35,107 @@ pub struct Delivery {
     pub detail: String,
 }
 
+/// An element of a split message that is still in its queue.
+struct SplitElement {
+    element: Element,
+    /// The indexes of the elements that are neither applied nor held, shared by all elements of
+    /// one delivery. A redelivery has its own set.
+    unsettled: Arc<Mutex<HashSet<u32>>>,
+}
+
 impl Delivery {
-    /// A received message. Parses its body.
-    pub fn received(queue: Arc<Queue>, message: Arc<cmq::Message>, received_at: Instant) -> Self {
-        let event = read(&queue, &message.msg_body);
+    fn new(
+        queue: Arc<Queue>,
+        message: Arc<cmq::Message>,
+        content: Content,
+        received_at: Instant,
+    ) -> Self {
+        let is_ignored = matches!(content, Content::Ignored(_));
+        let event = content.into_event().map(Arc::new).map_err(|error| error.0);
         Self {
             queue,
             message,
             detail: event.as_ref().err().cloned().unwrap_or_default(),
             event,
+            is_ignored,
+            split: None,
             received_at,
             held: None,
             given_up_at: None,
         }
     }
 
-    /// A row of `held_message`. Its body was a text once, or it would not have a next try.
+    /// Decodes a received message into at least one delivery. Calls `on_empty` with the queue's
+    /// name if the message has no elements.
+    pub fn received(
+        queue: &Arc<Queue>,
+        message: Arc<cmq::Message>,
+        received_at: Instant,
+        on_empty: &dyn Fn(&str),
+    ) -> impl Iterator<Item = Self> {
+        let whole = |content| vec![Part { element: None, content }];
+        let parts = match queue.envelope.decode(&message.msg_body, &message.msg_id) {
+            Ok(parts) if parts.is_empty() => {
+                on_empty(&queue.name);
+                whole(Content::Ignored(String::new()))
+            }
+            Ok(parts) => parts,
+            Err(error) => whole(Content::Malformed(error)),
+        };
+        let indexes = parts.iter().filter_map(|part| Some(part.element.as_ref()?.index));
+        let unsettled = queue.envelope.splits().then(|| Arc::new(Mutex::new(indexes.collect())));
+        parts.into_iter().map(move |Part { element, content }| {
+            let split = element.zip(unsettled.clone());
+            let split =
+                split.map(|(element, unsettled)| Arc::new(SplitElement { element, unsettled }));
+            Self { split, ..Self::new(queue.clone(), message.clone(), content, received_at) }
+        })
+    }
+
+    /// A row of `held_message`.
     pub fn taken(
         queue: Arc<Queue>,
         row: HeldMessage,
         received_at: Instant,
         given_up_at: Option<Instant>,
     ) -> Self {
-        let body = String::from_utf8_lossy(&row.body).into_owned();
-        let event = read(&queue, &body);
-        Self {
-            queue,
-            message: Arc::new(cmq::Message::kept(row.message_id.clone(), body)),
-            detail: event.as_ref().err().cloned().unwrap_or_else(|| row.detail.clone()),
-            event,
-            received_at,
-            held: Some(Arc::new(row)),
-            given_up_at,
+        let event = queue.envelope.read_held(&row.body, &row.message_id, row.element_index());
+        let detail = event.as_ref().map_or_else(|error| error.0.clone(), |_| row.detail.clone());
+        let content = event.map_or_else(Content::Malformed, Content::Event);
+        let message = Arc::new(cmq::Message::kept(row.message_id.clone(), row.body.clone()));
+        let held = Some(Arc::new(row));
+        Self { detail, held, given_up_at, ..Self::new(queue, message, content, received_at) }
+    }
+
+    /// The index of a split element.
+    pub fn element_index(&self) -> Option<u32> {
+        let received = self.split.as_ref().map(|split| split.element.index);
+        received.or_else(|| self.held.as_ref()?.element_index())
+    }
+
+    /// The bytes that `held_message` stores for it.
+    pub fn stored_body(&self) -> Cow<'_, [u8]> {
+        match &self.split {
+            Some(split) => split.element.excerpt().into_bytes().into(),
+            None => (&self.message.msg_body).into(),
         }
+    }
+
+    /// Records that it is applied, held or ignored. Returns whether that is now true of the whole
+    /// message, so that the message may be deleted.
+    pub fn settle(&self) -> bool {
+        let Some(split) = &self.split else { return true };
+        let mut unsettled = split.unsettled.lock().unwrap_or_else(PoisonError::into_inner);
+        unsettled.remove(&split.element.index) && unsettled.is_empty()
+    }
+
+    /// Its share of the memory budget. A decompressed payload can be larger than the body.
+    fn bytes(&self) -> usize {
+        let stored = match &self.split {
+            Some(split) => split.element.excerpt_len(),
+            None => self.message.msg_body.len(),
+        };
+        stored.max(self.event.as_ref().map_or(0, |event| event.payload.as_str().len()))
     }
 
     /// Lets the mind have it, with what the mind needs to know. Its source may hand it out again `returns_after` its receipt.
@@ -77,8 +150,11 @@ impl Delivery {
             source,
             event_type,
             event_hash: self.event.as_ref().map_or(0, |event| hash(&event.id)),
-            message_hash: hash(&self.message.msg_id),
-            bytes: self.message.msg_body.len(),
+            message_hash: match self.element_index() {
+                Some(index) => hash(&format!("{}\0{index}", self.message.msg_id)),
+                None => hash(&self.message.msg_id),
+            },
+            bytes: self.bytes(),
             returns_at: (self.received_at + returns_after).into_std(),
             deliveries,
             has_failed: false,
@@ -89,10 +165,6 @@ impl Delivery {
             body: self,
         }
     }
-}
-
-fn read(queue: &Queue, body: &str) -> Result<Arc<Event>, String> {
-    queue.envelope.read(body).map(Arc::new).map_err(|error| error.0)
 }
 
 /// FNV-1a, 64 bits. Events of the same hash are never in two transactions of a process.

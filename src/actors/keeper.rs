@@ -17,7 +17,6 @@ use super::observer::{Observation, Observer};
 use super::router::{Happened, Router};
 use crate::apply::claim_in_doubt;
 use crate::config::{Held, Queue};
-use crate::event::Digest;
 use crate::store::{
     DbConnection, Due, ErrorClass, Frame, HeldCause, HeldMessage, HoldReason, NewHeldMessage,
     NextTry, Renewal, Store, TransactionError, look, park, renew, take,
@@ -156,17 +155,19 @@ impl Keeper {
         let Waiting { body: delivery, deliveries, has_failed, is_doubtful, .. } = message;
         let event = delivery.event.as_ref().ok();
         let failing_since = has_failed.then_some(now);
+        let (body, index) = (delivery.stored_body().into_owned(), delivery.element_index());
+        let hold_key = delivery.queue.envelope.hold_key(&body, &delivery.message.msg_id, index);
         NewHeldMessage {
             consumer: self.consumer.clone(),
             queue: delivery.queue.name.clone(),
-            // Copies are what has the same bytes: what an event is, its envelope says, and that can change.
-            hold_key: Digest::of_bytes(delivery.message.msg_body.as_bytes()).0.to_vec(),
+            hold_key: hold_key.0.to_vec(),
+            element: index.map(u32::cast_signed),
             message_id: delivery.message.msg_id.clone(),
             event_id: event.map(|event| event.id.clone()),
             event_type: event.map(|event| event.event_type.clone()),
             reason: written(*is_doubtful, reason).as_str(),
             detail: detail(delivery, reason),
-            body: delivery.message.msg_body.clone().into_bytes(),
+            body,
             enqueued_at: delivery.message.enqueued_at(),
             first_held_at: now,
             last_held_at: now,

@@ -135,6 +135,12 @@ impl<B: Clone> Mind<B> {
         }
     }
 
+    /// Completes `count` entries of a [`Do::Delete`] that need no request: only the last element
+    /// of a split message deletes it.
+    pub fn skip_deletes(&mut self, queue: usize, count: usize) {
+        self.queues[queue].undeleted -= count;
+    }
+
     /// What waits for longer is brought again by some queue.
     fn shortest_visibility(&self) -> Duration {
         let known = self.queues.iter().filter_map(|queue| queue.visibility);

@@ -27,22 +27,50 @@ const PRECISION: Duration = Duration::from_secs(1);
 /// deliveries.
 const MAX_VISIBILITY_PART: u32 = 4;
 
-/// Which event types have an applier here, by number, and which are deleted on purpose.
-pub struct EventTypes {
-    /// By name.
+/// With `envelope.split`, a poll asks for as many messages as yield about this many events.
+const EVENTS_PER_POLL: usize = 2_048;
+
+/// Called with a queue's name for each message whose split array is empty. This is not an
+/// [`Observation`], because released programs match that enum exhaustively.
+pub type OnEmpty = Arc<dyn Fn(&str) + Send + Sync>;
+
+/// Turns received messages into the scheduler's input.
+pub struct Intake {
+    /// The numbers of the event types that have an applier here.
     pub known: HashMap<String, usize>,
-    /// Names.
-    pub ignored: Vec<String>,
+    pub on_empty: OnEmpty,
 }
 
-impl EventTypes {
-    /// What is to be done with an event.
-    pub fn of(&self, delivery: &Delivery) -> EventType {
-        let Ok(event) = &delivery.event else { return EventType::Malformed };
-        match self.known.get(&event.event_type) {
-            Some(number) => EventType::Known(*number),
-            None if self.ignored.contains(&event.event_type) => EventType::Ignored,
-            None => EventType::Unknown,
+impl Intake {
+    /// Decodes the messages of the queue with this number.
+    pub fn read(
+        &self,
+        number: usize,
+        queue: &Arc<Queue>,
+        messages: Vec<Arc<Message>>,
+        received_at: Instant,
+        visibility: Duration,
+    ) -> Vec<Waiting<Delivery>> {
+        let (source, mut events) = (Source::Queue(number), Vec::with_capacity(messages.len()));
+        for message in messages {
+            let deliveries = u32::try_from(message.dequeue_count).unwrap_or(1).max(1);
+            for delivery in Delivery::received(queue, message, received_at, &*self.on_empty) {
+                let event_type = self.type_of(&delivery);
+                events.push(delivery.into_message(source, event_type, deliveries, visibility));
+            }
+        }
+        events
+    }
+
+    fn type_of(&self, delivery: &Delivery) -> EventType {
+        match &delivery.event {
+            Ok(event) => self
+                .known
+                .get(&event.event_type)
+                .copied()
+                .map_or(EventType::Unknown, EventType::Known),
+            Err(_) if delivery.is_ignored => EventType::Ignored,
+            Err(_) => EventType::Malformed,
         }
     }
 }
@@ -53,7 +81,7 @@ pub struct Receiver {
     number: usize,
     queue: Arc<Queue>,
     client: Client,
-    event_types: Arc<EventTypes>,
+    intake: Arc<Intake>,
     router: Addr<Router>,
     observer: Observer,
     /// For how long a received message is invisible to others.
@@ -79,22 +107,24 @@ impl Receiver {
         number: usize,
         queue: Arc<Queue>,
         client: Client,
-        event_types: Arc<EventTypes>,
+        intake: Arc<Intake>,
         router: Addr<Router>,
         observer: Observer,
         received: Received,
     ) -> Self {
+        // The number of events in a message is not known before the first response.
+        let most = if queue.envelope.splits() { 1 } else { MAX_BATCH_MESSAGES };
         Self {
             number,
             queue,
             client,
-            event_types,
+            intake,
             router,
             observer,
             visibility: USUAL_VISIBILITY,
             has_old_messages: false,
             has_answer: false,
-            most: MAX_BATCH_MESSAGES,
+            most,
             received,
         }
     }
@@ -152,19 +182,26 @@ impl Receiver {
         let (number, received_at, visibility) = (self.number, Instant::now(), self.visibility);
         let told = (!messages.is_empty()).then_some(visibility);
         let bytes: usize = messages.iter().map(|message| message.msg_body.len()).sum();
+        let is_quick = bytes <= MAX_BYTES_PARSED_HERE
+            && messages.iter().all(|message| self.queue.envelope.is_plain(&message.msg_body));
+        let count = messages.len();
         let messages = self.received.receive(&self.queue.name, messages);
-        let (queue, event_types) = (self.queue.clone(), self.event_types.clone());
-        let read = move || read(number, &queue, &event_types, messages, received_at, visibility);
-        let router = self.router.clone();
-        let pass_on = async move {
-            let messages = match bytes > MAX_BYTES_PARSED_HERE {
-                true => tokio::task::spawn_blocking(read).await.unwrap_or_default(),
-                false => read(),
-            };
-            let input = Input::Polled { queue: number, messages, visibility: told };
-            router.do_send(Happened::now(input));
+        let (queue, intake) = (self.queue.clone(), self.intake.clone());
+        let read = move || intake.read(number, &queue, messages, received_at, visibility);
+        let decoded = async move {
+            if is_quick {
+                read()
+            } else {
+                tokio::task::spawn_blocking(read).await.unwrap_or_default()
+            }
         };
-        context.spawn(pass_on.into_actor(self));
+        context.spawn(decoded.into_actor(self).map(move |messages, receiver, _| {
+            if let Some(enough) = (EVENTS_PER_POLL * count).checked_div(messages.len()) {
+                receiver.most = receiver.most.min(enough).max(1);
+            }
+            let input = Input::Polled { queue: number, messages, visibility: told };
+            receiver.router.do_send(Happened::now(input));
+        }));
     }
 
     fn poll_failed(&self, error: &CmqError) {
@@ -207,22 +244,4 @@ impl Handler<Poll> for Receiver {
             }
         }));
     }
-}
-
-/// From bodies to events.
-pub fn read(
-    number: usize,
-    queue: &Arc<Queue>,
-    event_types: &EventTypes,
-    messages: Vec<Arc<Message>>,
-    received_at: Instant,
-    visibility: Duration,
-) -> Vec<Waiting<Delivery>> {
-    let read_one = |message: Arc<Message>| {
-        let deliveries = u32::try_from(message.dequeue_count).unwrap_or(1).max(1);
-        let delivery = Delivery::received(queue.clone(), message, received_at);
-        let event_type = event_types.of(&delivery);
-        delivery.into_message(Source::Queue(number), event_type, deliveries, visibility)
-    };
-    messages.into_iter().map(read_one).collect()
 }

@@ -102,13 +102,16 @@ impl Router {
         }
     }
 
-    fn carry_out(&self, action: Do<Delivery>) {
+    fn carry_out(&mut self, action: Do<Delivery>) {
         match action {
             Do::Poll { queue, count } => self.others.receivers[queue].do_send(Poll { count }),
             Do::Apply { batch, event_type, messages, time_limit } => {
                 self.others.appliers[event_type].do_send(Apply { batch, messages, time_limit });
             }
-            Do::Delete { queue, messages } => {
+            Do::Delete { queue, mut messages } => {
+                let count = messages.len();
+                messages.retain(|message| message.body.settle());
+                self.mind.skip_deletes(queue, count - messages.len());
                 let settled = messages.iter().map(|message| &*message.body.message);
                 let name = &self.others.keeper.queues[queue].name;
                 self.received.settle(name, settled);

@@ -52,6 +52,7 @@ macro_rules! metrics {
 
 metrics! {
     deliveries: Counters = add("deliveries", "Messages received");
+    empty_messages: Counters = add("empty_messages", "Messages whose envelope.split array was empty");
     polls: Counters = add("polls", "Receive requests that were answered");
     empty_polls: Counters = add("empty_polls", "Receive requests that brought nothing");
     failed_polls: Counters = add("failed_polls", "Receive requests that failed");
@@ -115,6 +116,12 @@ impl Metrics {
 
     fn refusals(&self) -> MutexGuard<'_, HashMap<String, String>> {
         self.refusals.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// A function that counts an empty split message of a queue.
+    pub fn empty_message_counter(&self) -> impl Fn(&str) + use<> {
+        let counters = self.empty_messages.clone();
+        move |queue| _ = counters.get_or_create(&[("queue", queue.to_owned())]).inc()
     }
 
     /// What counts wrong tokens.

@@ -261,6 +261,15 @@ impl DeclaredApplier {
         self.emits.iter().map(|emit| (emit.target.as_str(), emit.place))
     }
 
+    /// The payload fields that the statements and emitted messages use.
+    pub(crate) fn payload_fields(&self) -> impl Iterator<Item = &crate::event::Pointer> {
+        let sent = self.emits.iter().flat_map(Emit::parameters).map(|(_, parameter)| parameter);
+        sent.chain(&self.parameters).filter_map(|parameter| match parameter {
+            Parameter::Payload { pointer, .. } => Some(pointer),
+            _ => None,
+        })
+    }
+
     /// A payload that has all that the statements and messages name.
     pub fn example(&self) -> serde_json::Value {
         let mut payload = serde_json::json!({});
@@ -370,7 +379,7 @@ impl DeclaredApplier {
     /// # Errors
     /// A statement cannot be read by the database, or a parameter has no value; the text says which.
     pub fn show(&self, tx: &mut DbConnection, event: &RawEvent<'_>) -> Result<Trial, String> {
-        let payload = event.payload.json();
+        let payload = event.payload.fields();
         let plans = self.plans(tx).map_err(|error| error.to_string())?;
         let values = self.values(tx, &plans, (event, &payload))?;
         let mut trial =
@@ -494,7 +503,7 @@ impl DeclaredApplier {
     }
 
     fn run(&self, tx: &mut DbConnection, events: &[RawEvent<'_>]) -> Result<Vec<Failure>, Error> {
-        let payloads: Vec<Json<'_>> = events.iter().map(|event| event.payload.json()).collect();
+        let payloads: Vec<Json<'_>> = events.iter().map(|event| event.payload.fields()).collect();
         let was_planned = self.known_plans().is_some();
         let mut plans = self.plans(tx)?;
         let mut fitting = self.rows(tx, &plans, events, &payloads);

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use serde::de::DeserializeOwned;
 
 use super::{Applier, Cause, Error, Event, RawEvent, Tx};
+use crate::event::Decoder;
 use crate::store::{Connection, ErrorClass, Failure, Kind, NotCommitted};
 
 /// An applier of any kind.
@@ -104,6 +105,8 @@ pub struct Registry {
     appliers: BTreeMap<String, Arc<dyn AnyApplier>>,
     /// Event types for which there were two.
     twice: Vec<String>,
+    /// The decoders of the program, by queue name.
+    pub(crate) decoders: BTreeMap<String, Decoder>,
 }
 
 impl Registry {

@@ -73,20 +73,43 @@ impl ByHand {
             Ok(digest) => digest,
             Err(error) => return refuse(&error.0),
         };
+        // A claim does not record its queue.
+        let envelopes = self.queues.iter().map(|queue| &queue.envelope);
+        let (mut envelopes, others): (Vec<_>, _) =
+            envelopes.partition(|envelope| envelope.may_have_type(&claim.event_type));
+        if envelopes.is_empty() {
+            envelopes = others;
+        }
+        let time_zone = envelopes.first().map(|envelope| envelope.time_zone()).unwrap_or_default();
+        if envelopes.iter().any(|envelope| envelope.time_zone() != time_zone) {
+            return refuse(
+                "the queues differ in envelope.time_zone; run `hapax apply-again` with a \
+                 configuration that lists only the event's queue",
+            );
+        }
         let event = Event {
             id: event_id.to_owned(),
             event_type: claim.event_type,
             occurred_at: claim.occurred_at.map(|at| at.and_utc()),
             payload,
+            ignored_fields: None,
             digest,
             traceparent: None,
-            time_zone: Default::default(),
+            time_zone,
         };
         // Applied was what a person had written, and the claim has what came.
         let corrected = record.decisions.iter().find_map(|made| made.payload.as_deref());
         let is_same = match corrected {
             Some(corrected) => apply::has_payload(&event, corrected),
-            None => apply::is_of(&event, &claim.claim.digest),
+            None => envelopes.iter().any(|envelope| {
+                let ignored: Vec<_> = envelope.ignored_fields().cloned().collect();
+                let reduced = Digest::without(&ignored, &event.event_type, &event.payload.json());
+                let (digest, ignored_fields) = (reduced.unwrap_or(digest), Some(ignored.into()));
+                apply::is_of(
+                    &Event { digest, ignored_fields, ..event.clone() },
+                    &claim.claim.digest,
+                )
+            }),
         };
         if is_given && !may_differ && !is_same {
             return refuse(

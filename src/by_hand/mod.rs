@@ -3,6 +3,7 @@
 mod again;
 mod difference;
 mod record;
+mod split;
 mod unsent;
 
 use std::collections::BTreeMap;
@@ -15,7 +16,7 @@ use crate::apply::{
     Application, Candidate, Held, Verdict, apply_batch, claim_in_doubt, claim_of, is_of,
 };
 use crate::config::{Config, Queue};
-use crate::event::{Event, Payload};
+use crate::event::{Envelope, Event, Payload};
 use crate::outbox::Outlet;
 use crate::store::{
     Abort, Aborted, Claim, DbConnection, Decision, EventKey, Frame, HeldMessage, HoldReason,
@@ -86,7 +87,7 @@ impl ByHand {
         Self {
             consumer: config.consumer.clone(),
             applications: applications(config, &store, registry, &outlet),
-            queues: config.queues.clone(),
+            queues: config.queues_for(registry),
             targets: config.target_names(),
             store,
         }
@@ -97,12 +98,15 @@ impl ByHand {
     /// # Errors
     /// There is none.
     pub fn event(&self, message: &HeldMessage) -> Result<Event, String> {
-        let Some(queue) = self.queues.iter().find(|queue| queue.name == message.queue) else {
-            return Err(format!("the queue {:?} is not configured", message.queue));
-        };
-        let body = std::str::from_utf8(&message.body)
-            .map_err(|error| format!("the body is not UTF-8: {error}"))?;
-        queue.envelope.read(body).map_err(|error| error.0)
+        self.envelope(message)?
+            .read_held(&message.body, &message.message_id, message.element_index())
+            .map_err(|error| error.0)
+    }
+
+    fn envelope(&self, message: &HeldMessage) -> Result<&Envelope, String> {
+        let queue = self.queues.iter().find(|queue| queue.name == message.queue);
+        let unknown = || format!("the queue {:?} is not configured", message.queue);
+        Ok(&queue.ok_or_else(unknown)?.envelope)
     }
 
     /// A payload that a person gives.
@@ -111,10 +115,7 @@ impl ByHand {
     /// It is no JSON, or a whole event.
     pub fn payload(&self, text: &str) -> Result<Payload, String> {
         let payload = Payload::new(text.trim()).map_err(|error| error.0)?;
-        let is_event = |queue: &Queue| {
-            !queue.envelope.has_no_payload_of_its_own()
-                && queue.envelope.read(payload.as_str()).is_ok()
-        };
+        let is_event = |queue: &Queue| queue.envelope.wraps_payload(payload.as_str());
         match self.queues.iter().any(is_event) {
             true => Err("this is a whole event; give its payload alone".to_owned()),
             false => Ok(payload),
@@ -123,7 +124,7 @@ impl ByHand {
 
     /// Why it cannot be told here what giving this message up would settle, if it cannot: a later copy would be applied.
     pub fn cannot_settle(&self, message: &HeldMessage) -> Option<String> {
-        let knows_queue = self.queues.iter().any(|queue| queue.name == message.queue);
+        let knows_queue = self.envelope(message).is_ok();
         self.event(message).err().filter(|_| message.event_id.is_some() || !knows_queue)
     }
 
@@ -133,6 +134,11 @@ impl ByHand {
     /// The database cannot be used; nothing has changed.
     pub fn retry(&self, held: Held<'_>) -> Result<Tried, String> {
         let Held { message, was_not_applied, correction } = held;
+        if let (Ok(envelope), None) = (self.envelope(message), message.element)
+            && envelope.splits()
+        {
+            return self.split_and_retry(envelope, held);
+        }
         let event = match self.event(message) {
             Ok(event) => event,
             // Nothing is written down: another program with this consumer may know its queue.

@@ -80,6 +80,7 @@ impl HeldMessage {
             "id": self.id,
             "queue": self.queue,
             "message_id": self.message_id,
+            "element": self.element,
             "event_id": self.event_id,
             "event_type": self.event_type,
             "reason": self.reason,

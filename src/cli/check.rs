@@ -12,8 +12,8 @@ use crate::config::{Config, Problem, Queue};
 use crate::event::Event;
 use crate::outbox::Carrier;
 use crate::service::{
-    Retaining, Service, check_retention, forgotten_queues, forgotten_targets, server_concerns,
-    unknown_types,
+    Retaining, Service, check_retention, forgotten_queues, forgotten_targets, id_changes,
+    server_concerns, unknown_types,
 };
 use crate::store::{
     HeldFilter, HoldReason, Store, TablesState, list_held, newer_tables, tables_state,
@@ -41,6 +41,7 @@ pub fn check(service: &Service, file: &Path) -> Result<(), Failure> {
         check_settings(&config, &store, &mut found);
         check_appliers(service, &config, &store, &mut found);
         check_forgetting(service, &config, &store, &mut found);
+        found.notes.extend(id_changes(&store, &config));
     }
     check_queues_and_targets(&config, &mut found);
     if let Some(listen) = config.admin.as_ref().map(|admin| admin.listen) {
@@ -52,7 +53,10 @@ pub fn check(service: &Service, file: &Path) -> Result<(), Failure> {
             let reason = "there is none, so `hapax run` does not start with this; a program with appliers in Rust does";
             found.notes.push(Problem::new("applier", reason));
         }
-        Ok(registry) => found.problems.extend(unknown_types(&config, &registry)),
+        Ok(registry) => {
+            found.problems.extend(unknown_types(&config, &registry));
+            found.notes.extend(config.envelope_warnings(&registry));
+        }
         Err(error) => found.problems.push(Problem::new("applier", error.to_string())),
     }
     for Problem { key, reason } in &found.notes {

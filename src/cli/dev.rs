@@ -92,7 +92,7 @@ fn example(service: &Service, config: &Config) -> String {
     let of_program = || service.registry(config).ok()?.event_types().into_iter().next();
     let event_type = first.map(|applier| applier.event_type().to_owned()).or_else(of_program);
     let event_type = event_type.unwrap_or_else(|| "TYPE".to_owned());
-    config.queues[0].envelope.example(&event_type, payload).to_string()
+    config.queues[0].envelope.example(&event_type, payload)
 }
 
 /// An emulator at each address that queues and targets have.

@@ -1,12 +1,10 @@
 //! What the bytes of an answer say. No I/O, and any bytes at all end in an answer or in an error.
 
-use std::borrow::Cow;
-use std::fmt::Write;
-
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::value::RawValue;
 
+use super::body::escape_invalid;
 use super::{ApiErrorCode, DeleteFailure, Message};
 
 /// How much of a foreign answer an error shows.
@@ -111,7 +109,7 @@ pub fn received(bytes: &[u8]) -> Answer<Option<Message>> {
 /// # Errors
 /// The answer is not CMQ's, or a refusal.
 pub fn received_list(bytes: &[u8]) -> Answer<Vec<Message>> {
-    let text = with_escapes(bytes);
+    let text = escape_invalid(bytes);
     // Read at once: nearly all that comes from a queue comes here.
     let ReceivedList { code, msg_info_list } = read(bytes, &text)?;
     if code != ApiErrorCode::SUCCESS {
@@ -194,7 +192,7 @@ fn head(bytes: &[u8]) -> Answer<Head> {
 
 fn successful<T: DeserializeOwned>(bytes: &[u8]) -> Answer<T> {
     head(bytes)?.success()?;
-    read(bytes, &with_escapes(bytes))
+    read(bytes, &escape_invalid(bytes))
 }
 
 fn parse<T: DeserializeOwned>(bytes: &[u8]) -> Answer<T> {
@@ -204,20 +202,6 @@ fn parse<T: DeserializeOwned>(bytes: &[u8]) -> Answer<T> {
 fn read<'a, T: Deserialize<'a>>(bytes: &[u8], text: &'a str) -> Answer<T> {
     serde_json::from_str(text)
         .map_err(|error| AnswerError::Foreign(format!("{error} in {:?}", excerpt(bytes))))
-}
-
-/// A byte that is no UTF-8 becomes `\udcXX`, which is no character either: so it costs its own body alone, which is held with all
-/// that it had. Another character in its place could be taken for the producer's.
-fn with_escapes(bytes: &[u8]) -> Cow<'_, str> {
-    if let Ok(text) = std::str::from_utf8(bytes) {
-        return Cow::Borrowed(text);
-    }
-    let mut text = String::with_capacity(bytes.len());
-    for chunk in bytes.utf8_chunks() {
-        text.push_str(chunk.valid());
-        chunk.invalid().iter().for_each(|byte| _ = write!(text, "\\udc{byte:02x}"));
-    }
-    Cow::Owned(text)
 }
 
 fn or_no_message<T: Default>(answer: Answer<T>) -> Answer<T> {
@@ -252,7 +236,8 @@ mod tests {
                     {{"msgId":"3","receiptHandle":"h3"}}]}}"#
             );
             let messages = received_list(answer.as_bytes()).unwrap();
-            let bodies: Vec<&str> = messages.iter().map(|m| m.msg_body.as_str()).collect();
+            let bodies: Vec<&str> =
+                messages.iter().map(|m| str::from_utf8(&m.msg_body).unwrap()).collect();
             assert_eq!(bodies, [read, "A", ""]);
         }
     }
@@ -264,7 +249,7 @@ mod tests {
             let answer = format!(r#"{{"code":0,"msgInfoList":[{odd},{good}]}}"#);
             let messages = received_list(answer.as_bytes()).unwrap();
             assert_eq!(
-                messages.iter().map(|m| m.msg_body.as_str()).collect::<Vec<_>>(),
+                messages.iter().map(|m| str::from_utf8(&m.msg_body).unwrap()).collect::<Vec<_>>(),
                 ["a"],
                 "{odd}"
             );
@@ -278,8 +263,8 @@ mod tests {
         bytes[at] = 0xff;
         let messages = received_list(&bytes).unwrap();
         assert_eq!(
-            (messages[0].msg_body.as_str(), messages[1].msg_body.as_str()),
-            (r#""\udcff""#, "a")
+            (messages[0].msg_body.as_slice(), messages[1].msg_body.as_slice()),
+            (&b"\xff"[..], &b"a"[..])
         );
         assert_eq!(received_list(br#"{"code":0,"msgInfoList":null}"#), Ok(Vec::new()));
     }

@@ -167,11 +167,11 @@ impl Client {
     pub async fn batch_send_message(
         &self,
         queue: &str,
-        bodies: &[&str],
+        bodies: &[impl AsRef<[u8]>],
         delay_seconds: u32,
     ) -> Result<Vec<String>, CmqError> {
         let mut parameters = queue_parameters(queue);
-        parameters.push_array("msgBody", bodies.iter().copied());
+        parameters.push_array("msgBody", bodies);
         parameters.push("delaySeconds", delay_seconds.to_string());
         self.call("BatchSendMessage", parameters, 0, answer::sent_list).await
     }
@@ -235,7 +235,7 @@ impl Client {
     ) -> Result<Vec<String>, CmqError> {
         let mut parameters = Parameters::default();
         parameters.push("topicName", topic);
-        parameters.push_array("msgBody", bodies.iter().copied());
+        parameters.push_array("msgBody", bodies);
         self.call("BatchPublishMessage", parameters, 0, answer::sent_list).await
     }
 

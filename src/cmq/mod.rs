@@ -3,6 +3,7 @@
 //! Nothing in here knows what a message means; see [`crate::event`] for that.
 
 pub mod answer;
+mod body;
 mod client;
 mod credentials;
 mod error;
@@ -11,6 +12,7 @@ mod protocol;
 mod provider;
 pub mod signature;
 
+pub use body::body_to_json;
 pub use client::{Client, Endpoint, EndpointError};
 pub use credentials::{Credentials, CredentialsError};
 #[cfg(test)]

@@ -1,6 +1,9 @@
 //! Request parameters: what is signed and sent as a form.
 
+use url::form_urlencoded::byte_serialize;
+
 use super::protocol::MAX_BATCH_MESSAGES;
+use crate::urlencoded;
 
 /// Why a numbered array parameter could not be read.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -17,11 +20,14 @@ pub enum ArrayError {
     /// What follows the dot is not a number.
     #[error("error: parameter {0} key format error")]
     BadIndex(String),
+    /// An element is not UTF-8.
+    #[error("parameter {0} error type")]
+    NotText(String),
 }
 
 /// The parameters of one request, in the order they were added.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Parameters(Vec<(String, String)>);
+pub struct Parameters(Vec<(String, Vec<u8>)>);
 
 impl Parameters {
     /// The parameters of a request for `action`.
@@ -31,21 +37,31 @@ impl Parameters {
 
     /// Reads a query string or a form body; names and values are percent-decoded.
     pub fn from_urlencoded(bytes: &[u8]) -> Self {
-        Self(url::form_urlencoded::parse(bytes).into_owned().collect())
+        let pairs = urlencoded::pairs(bytes);
+        Self(pairs.map(|(name, value)| (String::from_utf8_lossy(&name).into(), value)).collect())
     }
 
     /// The form body or query string.
     pub fn to_urlencoded(&self) -> String {
-        url::form_urlencoded::Serializer::new(String::new()).extend_pairs(self.iter()).finish()
+        let mut form = String::new();
+        for (name, value) in self.iter() {
+            if !form.is_empty() {
+                form.push('&');
+            }
+            form.extend(byte_serialize(name.as_bytes()));
+            form.push('=');
+            form.extend(byte_serialize(value));
+        }
+        form
     }
 
     /// Adds one parameter.
-    pub fn push(&mut self, name: impl Into<String>, value: impl Into<String>) {
-        self.0.push((name.into(), value.into()));
+    pub fn push(&mut self, name: impl Into<String>, value: impl AsRef<[u8]>) {
+        self.0.push((name.into(), value.as_ref().to_vec()));
     }
 
     /// Adds `name.1`, `name.2`, …
-    pub fn push_array<'a>(&mut self, name: &str, values: impl IntoIterator<Item = &'a str>) {
+    pub fn push_array(&mut self, name: &str, values: impl IntoIterator<Item = impl AsRef<[u8]>>) {
         for (index, value) in values.into_iter().enumerate() {
             self.push(format!("{name}.{}", index + 1), value);
         }
@@ -56,8 +72,13 @@ impl Parameters {
         self.0.extend(others.0);
     }
 
-    /// The first value of `name`.
+    /// The first value of `name`, if it is UTF-8.
     pub fn get(&self, name: &str) -> Option<&str> {
+        str::from_utf8(self.bytes(name)?).ok()
+    }
+
+    /// The first value of `name`.
+    pub fn bytes(&self, name: &str) -> Option<&[u8]> {
         self.iter().find(|(n, _)| *n == name).map(|(_, v)| v)
     }
 
@@ -67,6 +88,12 @@ impl Parameters {
     /// # Errors
     /// No element, more than 16, a gap, or an index that is not a number.
     pub fn array(&self, name: &str) -> Result<Vec<&str>, ArrayError> {
+        let text = |value| str::from_utf8(value).map_err(|_| ArrayError::NotText(name.to_owned()));
+        self.byte_array(name)?.into_iter().map(text).collect()
+    }
+
+    /// Like [`Self::array`], for values that need not be UTF-8.
+    pub fn byte_array(&self, name: &str) -> Result<Vec<&[u8]>, ArrayError> {
         let mut elements = Vec::new();
         for (key, value) in self.iter() {
             let Some(index) = key.strip_prefix(name).and_then(|rest| rest.strip_prefix('.')) else {
@@ -91,8 +118,8 @@ impl Parameters {
     }
 
     /// All parameters, in order.
-    pub fn iter(&self) -> impl Iterator<Item = (&str, &str)> {
-        self.0.iter().map(|(n, v)| (n.as_str(), v.as_str()))
+    pub fn iter(&self) -> impl Iterator<Item = (&str, &[u8])> {
+        self.0.iter().map(|(n, v)| (n.as_str(), v.as_slice()))
     }
 }
 

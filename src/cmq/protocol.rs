@@ -68,8 +68,8 @@ pub struct Message {
     pub msg_id: String,
     /// The body as the producer sent it. Where the answer has something else than a text there, such as
     /// a string with half a surrogate pair, it is the JSON of that.
-    #[serde(default, deserialize_with = "any_body")]
-    pub msg_body: String,
+    #[serde(default, with = "super::body")]
+    pub msg_body: Vec<u8>,
     /// Belongs to this one receive and dies with its visibility time-out.
     pub receipt_handle: String,
     /// When the message was sent.
@@ -93,7 +93,7 @@ const MAX_VISIBILITY_TIMEOUT: Duration = Duration::from_secs(43_200);
 
 impl Message {
     /// A message that is no longer at its queue.
-    pub fn kept(msg_id: String, msg_body: String) -> Self {
+    pub fn kept(msg_id: String, msg_body: Vec<u8>) -> Self {
         Self { msg_id, msg_body, ..Self::default() }
     }
 
@@ -126,13 +126,6 @@ impl Message {
 
 fn seconds(seconds: i64) -> Option<Duration> {
     u64::try_from(seconds).ok().map(Duration::from_secs)
-}
-
-/// One message whose body is no text must not hide the others of its answer: it is to be received, and
-/// found malformed.
-fn any_body<'de, D: Deserializer<'de>>(deserializer: D) -> Result<String, D::Error> {
-    let json = <&serde_json::value::RawValue>::deserialize(deserializer)?;
-    Ok(serde_json::from_str(json.get()).unwrap_or_else(|_| json.get().to_owned()))
 }
 
 /// These fields are never decided by alone, so an odd spelling must not lose the message: anything

@@ -78,20 +78,20 @@ pub enum AtValues {
 }
 
 /// The text that is signed: values raw, names sorted by bytes and `_` in a name turned into `.`.
-pub fn string_to_sign(target: Target<'_>, parameters: &Parameters, at_values: AtValues) -> String {
+pub fn string_to_sign(target: Target<'_>, parameters: &Parameters, at_values: AtValues) -> Vec<u8> {
     let mut sorted: Vec<_> = parameters
         .iter()
         .filter(|(name, _)| *name != "Signature")
-        .filter(|(_, value)| at_values == AtValues::Signed || !value.starts_with('@'))
+        .filter(|(_, value)| at_values == AtValues::Signed || !value.starts_with(b"@"))
         .collect();
     sorted.sort();
     let Target { method, host, path } = target;
-    let mut text = format!("{method}{host}{path}?");
+    let mut text = format!("{method}{host}{path}?").into_bytes();
     for (place, (name, value)) in sorted.into_iter().enumerate() {
-        text.push_str(if place == 0 { "" } else { "&" });
-        text.extend(name.chars().map(|letter| if letter == '_' { '.' } else { letter }));
-        text.push('=');
-        text.push_str(value);
+        text.extend((place > 0).then_some(b'&'));
+        text.extend(name.bytes().map(|byte| if byte == b'_' { b'.' } else { byte }));
+        text.push(b'=');
+        text.extend_from_slice(value);
     }
     text
 }
@@ -104,7 +104,7 @@ pub fn sign(
     secret_key: &str,
 ) -> String {
     let text = string_to_sign(target, parameters, AtValues::Signed);
-    BASE64_STANDARD.encode(method.mac(secret_key.as_bytes(), text.as_bytes()))
+    BASE64_STANDARD.encode(method.mac(secret_key.as_bytes(), &text))
 }
 
 /// Whether the request's own `Signature` is right for `secret_key`, by the method it names.
@@ -115,7 +115,7 @@ pub fn verify(target: Target<'_>, parameters: &Parameters, secret_key: &str) -> 
     };
     [AtValues::Signed, AtValues::LeftOut].iter().any(|at_values| {
         let text = string_to_sign(target, parameters, *at_values);
-        given.ct_eq(&method.mac(secret_key.as_bytes(), text.as_bytes())).into()
+        given.ct_eq(&method.mac(secret_key.as_bytes(), &text)).into()
     })
 }
 
@@ -162,7 +162,7 @@ mod tests {
         for vector in vectors() {
             let parameters = vector.parameters();
             let text = string_to_sign(vector.target(), &parameters, AtValues::Signed);
-            assert_eq!(text, vector.string_to_sign, "{}", vector.name);
+            assert_eq!(text, vector.string_to_sign.as_bytes(), "{}", vector.name);
             let method = SignatureMethod::from_wire_name(parameters.get("SignatureMethod"));
             let signature = sign(vector.target(), &parameters, method, &vector.secret_key);
             assert_eq!(signature, vector.signature, "{}", vector.name);

@@ -2,6 +2,7 @@
 //! make it by hand; [`Config::problems`] says what no type can.
 
 mod document;
+mod envelopes;
 mod read;
 
 use std::collections::{BTreeMap, HashSet};
@@ -442,9 +443,6 @@ impl Config {
                     "it must begin with a letter and hold letters, digits and -, 64 at most";
                 add(key(if is_first { "name" } else { "name_at_endpoint" }), reason);
             }
-            if queue.envelope.has_no_id() {
-                add(key("envelope.event_id"), "there is no pointer in the list; give at least one");
-            }
             if !names.insert(&queue.name) {
                 let reason = "there are two queues of this name; give one of them another, and its name \
                               at the endpoint as name_at_endpoint";
@@ -494,6 +492,7 @@ impl Config {
                 add(format!("retention[{index}].keep"), &reason);
             }
         }
+        found.extend(self.envelope_errors());
         found
     }
 

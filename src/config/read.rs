@@ -12,7 +12,7 @@ use serde::Deserialize;
 
 use super::document::{ConfigError, Document, Problem};
 use super::{Config, Database, Log, usual_pool_size};
-use crate::applier::{DeclaredApplier, DeclaredApplierSpec};
+use crate::applier::{DeclaredApplier, DeclaredApplierSpec, Registry};
 use crate::cmq::{CredentialSource, Credentials};
 use crate::event::Zone;
 use crate::store::DatabaseUrl;
@@ -87,6 +87,7 @@ impl Config {
             Some(config) if problems.is_empty() => Self { places, notes, secret_files, ..config },
             _ => return Err(ConfigError::new(places, problems)),
         };
+        let config = Self { queues: config.queues_for(&Registry::default()), ..config };
         match config.problems() {
             problems if problems.is_empty() => Ok(config),
             problems => Err(ConfigError::new(config.places, problems)),

@@ -3,7 +3,7 @@
 
 use serde_json::{Value, json};
 
-use super::answer::{Refusal, received};
+use super::answer::{Delivered, Fields, Refusal};
 use super::broker::{Broker, BrokerError, Filter, Label, NamedQueue, Subscription};
 use super::queue::{Attributes, SendError, UnixMillis};
 use crate::cmq::{
@@ -69,13 +69,13 @@ impl ReceiveRequest {
         &self,
         broker: &mut Broker,
         now: UnixMillis,
-    ) -> Result<Option<Value>, Refusal> {
+    ) -> Result<Option<Fields>, Refusal> {
         let messages = broker.queue(&self.queue)?.queue.receive(now, self.limit);
-        let list: Vec<Value> = messages.iter().map(received).collect();
+        let list: Vec<Delivered> = messages.into_iter().map(Delivered::from).collect();
         Ok(match (list.is_empty(), self.batch) {
             (true, _) => None,
-            (false, true) => Some(json!({ "msgInfoList": list })),
-            (false, false) => list.into_iter().next(),
+            (false, true) => Some(Fields::Messages { msg_info_list: list }),
+            (false, false) => list.into_iter().next().map(Fields::Message),
         })
     }
 }
@@ -124,7 +124,7 @@ pub fn perform(
 
 fn send(broker: &mut Broker, now: UnixMillis, parameters: &Parameters) -> Result<Done, Refusal> {
     let queue = queue_name(parameters)?;
-    let body = required(parameters, "msgBody")?;
+    let body = body(parameters)?;
     let delay = delay(broker, queue, parameters)?;
     let id = broker.send(now, queue, body, delay)?;
     Ok(Done { fields: json!({ "msgId": id }), woken_queues: vec![queue.to_owned()] })
@@ -147,7 +147,7 @@ fn batch_send(
     parameters: &Parameters,
 ) -> Result<Done, Refusal> {
     let queue = queue_name(parameters)?;
-    let bodies = parameters.array("msgBody")?;
+    let bodies = parameters.byte_array("msgBody")?;
     let delay = delay(broker, queue, parameters)?;
     // All or nothing: a body that the queue refuses must not leave its neighbours behind.
     let attributes = broker.queue(queue)?.queue.attributes();
@@ -200,7 +200,7 @@ fn batch_delete(
 }
 
 fn publish(broker: &mut Broker, now: UnixMillis, parameters: &Parameters) -> Result<Done, Refusal> {
-    let body = required(parameters, "msgBody")?;
+    let body = body(parameters)?;
     let tags = tags(parameters, "msgTag")?;
     let label = label(parameters, &tags);
     let (id, woken_queues) = broker.publish(now, topic_name(parameters)?, body, label)?;
@@ -217,7 +217,7 @@ fn batch_publish(
     let label = label(parameters, &tags);
     let mut ids = Vec::new();
     let mut woken_queues = Vec::new();
-    for body in parameters.array("msgBody")? {
+    for body in parameters.byte_array("msgBody")? {
         let (id, queues) = broker.publish(now, topic, body, label)?;
         ids.push(json!({ "msgId": id }));
         woken_queues.extend(queues);
@@ -364,6 +364,10 @@ fn name<'a>(parameters: &'a Parameters, key: &str) -> Result<&'a str, Refusal> {
         true => Ok(name),
         false => Err(Refusal::out_of_range(key)),
     }
+}
+
+fn body(parameters: &Parameters) -> Result<&[u8], Refusal> {
+    parameters.bytes("msgBody").ok_or_else(|| Refusal::missing("msgBody"))
 }
 
 fn required<'a>(parameters: &'a Parameters, name: &str) -> Result<&'a str, Refusal> {

@@ -1,10 +1,12 @@
 //! Answers in the protocol's own form.
 
-use serde_json::{Map, Value, json};
+use serde::Serialize;
+use serde_json::value::RawValue;
+use serde_json::{Value, json};
 
 use super::broker::BrokerError;
 use super::queue::{Received, SendError};
-use crate::cmq::{ApiErrorCode, ArrayError};
+use crate::cmq::{ApiErrorCode, ArrayError, body_to_json};
 
 /// A refusal: code, module code where the documentation names one, and text.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -71,6 +73,7 @@ impl From<ArrayError> for Refusal {
             ArrayError::TooMany(_) => 10370,
             ArrayError::NotConsecutive(_) => 10380,
             ArrayError::BadIndex(_) => 10310,
+            ArrayError::NotText(_) => 10360,
         };
         Self::parameters(module, error.to_string())
     }
@@ -95,27 +98,55 @@ impl From<BrokerError> for Refusal {
     }
 }
 
-/// A success with the fields of `fields` beside the common ones.
-pub fn success(request_id: &str, fields: Value) -> Value {
-    let mut answer = Map::new();
-    answer.insert("code".into(), ApiErrorCode::SUCCESS.into());
-    answer.insert("message".into(), "".into());
-    answer.insert("requestId".into(), request_id.into());
-    if let Value::Object(fields) = fields {
-        answer.extend(fields);
+/// The fields of a response that depend on the action.
+#[derive(Serialize)]
+#[serde(untagged, rename_all_fields = "camelCase")]
+pub enum Fields {
+    Message(Delivered),
+    Messages { msg_info_list: Vec<Delivered> },
+    Other(Value),
+}
+
+/// The JSON of a successful response. A partial failure has its own code and message in `fields`.
+pub fn success(request_id: &str, fields: Fields) -> String {
+    #[derive(Serialize)]
+    struct Response {
+        #[serde(flatten)]
+        common: Value,
+        #[serde(flatten)]
+        fields: Fields,
     }
-    answer.into()
+    let common = match &fields {
+        Fields::Other(own) if own.get("code").is_some() => json!({ "requestId": request_id }),
+        _ => json!({ "code": ApiErrorCode::SUCCESS, "message": "", "requestId": request_id }),
+    };
+    serde_json::to_string(&Response { common, fields }).expect("all fields are objects")
 }
 
 /// A received message with the protocol's field names; times in seconds.
-pub fn received(message: &Received) -> Value {
-    json!({
-        "msgId": message.message_id,
-        "msgBody": message.body,
-        "receiptHandle": message.receipt_handle,
-        "enqueueTime": message.sent_at / 1_000,
-        "firstDequeueTime": message.first_received_at / 1_000,
-        "nextVisibleTime": message.next_visible_at / 1_000,
-        "dequeueCount": message.receive_count,
-    })
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Delivered {
+    msg_id: String,
+    /// A `Value` cannot hold the escapes of bytes that are not UTF-8.
+    msg_body: Box<RawValue>,
+    receipt_handle: String,
+    enqueue_time: u64,
+    first_dequeue_time: u64,
+    next_visible_time: u64,
+    dequeue_count: u32,
+}
+
+impl From<Received> for Delivered {
+    fn from(message: Received) -> Self {
+        Self {
+            msg_id: message.message_id,
+            msg_body: body_to_json(&message.body),
+            receipt_handle: message.receipt_handle,
+            enqueue_time: message.sent_at / 1_000,
+            first_dequeue_time: message.first_received_at / 1_000,
+            next_visible_time: message.next_visible_at / 1_000,
+            dequeue_count: message.receive_count,
+        }
+    }
 }

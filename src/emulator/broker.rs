@@ -157,11 +157,11 @@ impl Broker {
         &mut self,
         now: UnixMillis,
         queue: &str,
-        body: &str,
+        body: &(impl AsRef<[u8]> + ?Sized),
         delay_seconds: u32,
     ) -> Result<String, BrokerError> {
         let id = self.fresh_message_id();
-        self.queue(queue)?.queue.send(now, id.clone(), body.to_owned(), delay_seconds)?;
+        self.queue(queue)?.queue.send(now, id.clone(), body.as_ref().to_vec(), delay_seconds)?;
         Ok(id)
     }
 
@@ -205,7 +205,7 @@ impl Broker {
         &mut self,
         now: UnixMillis,
         topic: &str,
-        body: &str,
+        body: &(impl AsRef<[u8]> + ?Sized),
         label: Label<'_>,
     ) -> Result<(String, Vec<String>), BrokerError> {
         let subscriptions = self.topics.get(topic).ok_or(BrokerError::NoSuchTopic)?;
@@ -219,7 +219,7 @@ impl Broker {
         }
         let id = self.fresh_message_id();
         for queue in &queues {
-            self.queue(queue)?.queue.send(now, id.clone(), body.to_owned(), 0)?;
+            self.queue(queue)?.queue.send(now, id.clone(), body.as_ref().to_vec(), 0)?;
         }
         Ok((id, queues))
     }

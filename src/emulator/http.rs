@@ -11,13 +11,11 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use actix_web::dev::{Server, ServerHandle};
 use actix_web::rt::net::TcpStream;
 use actix_web::{App, HttpRequest, HttpResponse, HttpServer, web};
-use serde_json::Value;
-
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use super::actions::{self, ReceiveRequest};
-use super::answer::{Refusal, success};
+use super::answer::{Fields, Refusal, success};
 use super::broker::{Broker, QueueSpec, TopicSpec};
 use super::faults::{self, Fault, Faults};
 use super::queue::UnixMillis;
@@ -229,11 +227,11 @@ async fn answer(request: HttpRequest, body: web::Bytes, shared: web::Data<Shared
     }
     let answer = match handle(&request, &parameters, &shared).await {
         Ok(fields) => success(&request_id, fields),
-        Err(refusal) => refusal.to_json(&request_id),
+        Err(refusal) => refusal.to_json(&request_id).to_string(),
     };
     match fault {
-        Some(fault) => faults::commit(fault, answer.to_string()).await,
-        None => HttpResponse::Ok().json(answer),
+        Some(fault) => faults::commit(fault, answer).await,
+        None => HttpResponse::Ok().content_type("application/json").body(answer),
     }
 }
 
@@ -241,7 +239,7 @@ async fn handle(
     request: &HttpRequest,
     parameters: &Parameters,
     shared: &Shared,
-) -> Result<Value, Refusal> {
+) -> Result<Fields, Refusal> {
     let method = request.method().as_str();
     if !matches!(method, "GET" | "POST") {
         let text = format!("unexpected http {method} only GET or POST is supported");
@@ -261,7 +259,7 @@ async fn handle(
     for queue in &done.woken_queues {
         shared.arrivals(queue).notify_waiters();
     }
-    Ok(done.fields)
+    Ok(Fields::Other(done.fields))
 }
 
 fn authenticate(
@@ -296,7 +294,7 @@ async fn long_poll(
     shared: &Shared,
     receive: &ReceiveRequest,
     client: Option<&Peer>,
-) -> Result<Value, Refusal> {
+) -> Result<Fields, Refusal> {
     let arrivals = shared.arrivals(&receive.queue);
     let wait = Duration::from_secs(receive.polling_wait_seconds.into());
     let deadline = Instant::now() + wait;

@@ -92,7 +92,7 @@ pub struct Received {
     /// The same over redeliveries.
     pub message_id: String,
     /// The body as it was sent.
-    pub body: String,
+    pub body: Vec<u8>,
     /// The handle of this receive.
     pub receipt_handle: String,
     /// When it was sent.
@@ -124,7 +124,7 @@ type Sequence = u64;
 
 struct Stored {
     id: String,
-    body: String,
+    body: Vec<u8>,
     sent_at: UnixMillis,
     /// Start of the maximum unacknowledged time: the send, or the rewind.
     unacked_since: UnixMillis,
@@ -202,7 +202,7 @@ impl Queue {
         &mut self,
         now: UnixMillis,
         id: String,
-        body: String,
+        body: Vec<u8>,
         delay_seconds: u32,
     ) -> Result<(), SendError> {
         self.advance(now);

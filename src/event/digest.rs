@@ -11,8 +11,8 @@ use std::fmt;
 use chrono::{DateTime, Utc};
 use sha2::{Digest as _, Sha256};
 
-use super::Malformed;
 use super::json::{Json, Node};
+use super::{Malformed, Pointer};
 
 /// Largest exponent of a number, in digits; more cannot be a quantity of anything.
 const MAX_EXPONENT_DIGITS: usize = 18;
@@ -34,6 +34,20 @@ impl Digest {
         write_canonical(payload, &mut canonical)?;
         hash.update(canonical);
         Ok(Self(hash.finalize().into()))
+    }
+
+    /// The digest of an event without the `ignored` fields of its payload.
+    ///
+    /// # Errors
+    /// As [`Self::of`].
+    pub fn without(
+        ignored: &[Pointer],
+        event_type: &str,
+        payload: &Json<'_>,
+    ) -> Result<Self, Malformed> {
+        let mut payload = Cow::Borrowed(payload);
+        ignored.iter().for_each(|pointer| pointer.remove(payload.to_mut()));
+        Self::of(event_type, &payload)
     }
 
     /// The digest of an event whose time counts, too, to the nanosecond.

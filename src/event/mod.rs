@@ -5,21 +5,23 @@ mod body;
 mod digest;
 mod envelope;
 pub mod json;
+mod payload;
 mod pointer;
 mod time;
 mod timestamp;
 mod trace;
 mod zone;
 
-use chrono::{DateTime, Utc};
-use serde::de::DeserializeOwned;
+use std::sync::Arc;
 
-#[cfg(feature = "cli")]
-pub(crate) use body::decode;
+use chrono::{DateTime, Utc};
+
+pub use body::MAX_DECODED_BYTES;
 pub(crate) use digest::canonical_number;
 pub use digest::{Digest, hex};
 pub(crate) use envelope::check_key;
-pub use envelope::{Deviations, Envelope, EventIdPointers, Preset};
+pub use envelope::{Content, Decoder, Element, Envelope, MAX_ELEMENTS, Part};
+pub use payload::Payload;
 pub use pointer::{Pointer, PointerError, below};
 pub use time::{EventTimeSource, parse_time};
 pub use timestamp::{TimeError, TimeFormat, Timestamp, read_time};
@@ -44,42 +46,23 @@ pub struct Event {
     pub payload: Payload,
     /// Of event type and payload; equal digests mean the same event.
     pub digest: Digest,
+    /// The payload fields that `digest` leaves out.
+    pub ignored_fields: Option<Arc<[Pointer]>>,
     /// The producer's trace, where the body says it.
     pub traceparent: Option<TraceParent>,
     /// The zone in which payload times without a zone are read.
     pub time_zone: Zone,
 }
 
-/// A payload as the JSON text that the producer sent, already known to be strict JSON.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Payload(String);
-
-impl Payload {
-    /// The payload in `text`.
-    ///
-    /// # Errors
-    /// It is no strict JSON.
-    pub fn new(text: &str) -> Result<Self, Malformed> {
-        json::parse(text)?;
-        Ok(Self(text.to_owned()))
-    }
-
-    /// The JSON text.
-    pub fn as_str(&self) -> &str {
-        &self.0
-    }
-
-    /// Reads the payload into a type of the applier's.
-    ///
-    /// # Errors
-    /// The payload does not fit the type.
-    pub fn parse<T: DeserializeOwned>(&self) -> Result<T, serde_json::Error> {
-        serde_json::from_str(&self.0)
-    }
-
-    /// The payload as a tree.
-    pub fn json(&self) -> json::Json<'_> {
-        json::parse(&self.0).expect("the payload was parsed before")
+impl Event {
+    /// The digests under which a copy of this event may have been claimed: the current one, and
+    /// those from before each field was appended to `envelope.ignore`.
+    pub fn digests(&self) -> impl Iterator<Item = Digest> {
+        let ignored = self.ignored_fields.as_deref().unwrap_or_default();
+        let earlier = (0..ignored.len()).filter_map(|count| {
+            Digest::without(&ignored[..count], &self.event_type, &self.payload.json()).ok()
+        });
+        std::iter::once(self.digest).chain(earlier)
     }
 }
 

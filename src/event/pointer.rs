@@ -7,7 +7,7 @@ use serde::Deserialize;
 use super::json::{Json, Node};
 
 /// A place in a JSON document; the empty pointer is the whole document.
-#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
 #[serde(try_from = "String")]
 pub struct Pointer {
     text: String,
@@ -49,11 +49,72 @@ impl Pointer {
 
     /// The value at this place.
     pub fn find<'j, 'a>(&self, json: &'j Json<'a>) -> Option<&'j Json<'a>> {
-        self.tokens.iter().try_fold(json, |json, token| match json.node {
-            Node::Object(_) => json.member(token),
-            Node::Array(_) => array_index(token).and_then(|index| json.element(index)),
-            _ => None,
+        self.tokens.iter().try_fold(json, |json, token| step(json, token))
+    }
+
+    /// The values at this pointer, in document order. The token `*` matches every array element.
+    pub(super) fn find_all<'j, 'a>(&self, json: &'j Json<'a>) -> Vec<&'j Json<'a>> {
+        self.tokens.iter().fold(vec![json], |found, token| {
+            let below = |json: &'j Json<'a>| match &json.node {
+                Node::Array(elements) if token == ANY => elements.as_slice(),
+                _ => step(json, token).map(std::slice::from_ref).unwrap_or_default(),
+            };
+            found.into_iter().flat_map(below).collect()
         })
+    }
+
+    /// Removes the values that [`Self::find_all`] finds from the tree, but not from its source
+    /// texts. An array element becomes null, so that the others keep their positions.
+    pub(super) fn remove(&self, json: &mut Json<'_>) {
+        remove(json, &self.tokens);
+    }
+
+    /// Whether one pointer leads to or into the value of the other. `*` in `self` matches any token.
+    pub fn overlaps(&self, other: &Self) -> bool {
+        self.tokens.iter().zip(&other.tokens).all(|(own, other)| own == other || own == ANY)
+    }
+
+    pub(super) fn tokens(&self) -> &[String] {
+        &self.tokens
+    }
+
+    pub(super) fn child(&self, token: &str) -> Self {
+        below(&self.text, token).parse().expect("the token is escaped")
+    }
+
+    /// This pointer relative to `parent`, if it leads to or into `parent`.
+    pub(super) fn strip_prefix(&self, parent: &Self) -> Option<Self> {
+        self.text.strip_prefix(&parent.text)?.parse().ok()
+    }
+}
+
+const ANY: &str = "*";
+
+fn step<'j, 'a>(json: &'j Json<'a>, token: &str) -> Option<&'j Json<'a>> {
+    match json.node {
+        Node::Array(_) => json.element(array_index(token)?),
+        _ => json.member(token),
+    }
+}
+
+fn remove(json: &mut Json<'_>, tokens: &[String]) {
+    match (&mut json.node, tokens) {
+        (node, []) => *node = Node::Null,
+        (Node::Object(members), [last]) => members.retain(|(key, _)| key != last),
+        (Node::Object(members), [first, rest @ ..]) => {
+            if let Some((_, value)) = members.iter_mut().find(|(key, _)| key == first) {
+                remove(value, rest);
+            }
+        }
+        (Node::Array(elements), [first, rest @ ..]) if first == ANY => {
+            elements.iter_mut().for_each(|element| remove(element, rest));
+        }
+        (Node::Array(elements), [first, rest @ ..]) => {
+            if let Some(element) = array_index(first).and_then(|index| elements.get_mut(index)) {
+                remove(element, rest);
+            }
+        }
+        _ => {}
     }
 }
 

@@ -71,6 +71,7 @@ fn warn(store: &Store, config: &Config) -> Result<(), StoreError> {
             tracing::warn!("{}", config.places.tell(&problem));
         }
     }
+    super::id_settings::record(store, config);
     for forgotten in [forgotten_targets, forgotten_queues] {
         if let Ok(Some(concern)) = store.read_here(|tx| forgotten(tx, config)) {
             tracing::warn!("{concern}");

@@ -23,7 +23,8 @@ const HISTORY: &str = "hapax_migration";
 /// Which of the user's were, by diesel and its command line.
 const USERS_HISTORY: &str = "__diesel_schema_migrations";
 
-/// The number of this program's tables, as in `hapax_tables`.
+/// The table format in `hapax_tables`. Earlier releases refuse a higher number, so additive
+/// migrations leave it unchanged and are tracked only in the history.
 const TABLES_VERSION: i32 = 6;
 
 /// What [`migrate`] did.
@@ -200,9 +201,16 @@ pub fn tables_state(connection: &mut DbConnection) -> QueryResult<TablesState> {
     let Version { version } = at_primary(connection, |connection| sql.get_result(connection))?;
     Ok(match version.cmp(&TABLES_VERSION) {
         Ordering::Less => TablesState::Old,
+        Ordering::Equal if has_pending(connection)? => TablesState::Old,
         Ordering::Equal => TablesState::UpToDate,
         Ordering::Greater => TablesState::Newer(version),
     })
+}
+
+fn has_pending(connection: &mut DbConnection) -> QueryResult<bool> {
+    let done = history(connection, HISTORY)?;
+    let all = ordered(&connection.database().migrations()).expect("the migrations are embedded");
+    Ok(all.iter().any(|migration| !done.contains(&migration.name().version().to_string())))
 }
 
 #[derive(QueryableByName)]

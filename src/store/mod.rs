@@ -13,6 +13,7 @@ mod migrations;
 mod outbox;
 mod paused;
 mod pool;
+mod queue;
 mod schema;
 mod scratch;
 mod script;
@@ -36,8 +37,8 @@ pub use event_type::{
 pub use held::{
     Decision, Due, HeldBrief, HeldCause, HeldDecision, HeldFilter, HeldMessage, HoldReason, Locked,
     NewHeldMessage, NextTry, Person, Renewal, SUSPECT_DELIVERIES, brief_held, bring_back_held,
-    compare_again, decide, decisions, find_held, held_causes, list_held, lock, look,
-    newest_of_cause, park, release, renew, schedule_some, take, unknown_queues, with_copies,
+    compare_again, decide, decisions, find_by_hold_key, find_held, held_causes, list_held, lock,
+    look, newest_of_cause, park, release, renew, schedule_some, take, unknown_queues, with_copies,
 };
 pub use inspect::{EventRecord, MAX_HELD, inspect};
 pub use migrations::{
@@ -52,6 +53,7 @@ pub use outbox::{
 };
 pub use paused::{Subject, pause, paused, paused_targets, resume};
 pub use pool::{Store, StoreError, TransactionError};
+pub use queue::{record_id_settings, recorded_id_settings};
 pub use scratch::Scratch;
 pub use script::{Failure, Holds, Plan, Script, Shown, Step};
 pub use session::{Abort, Aborted, DatabaseError, overhear, still_open};

@@ -38,6 +38,16 @@ diesel::table! {
         next_try -> Nullable<Timestamp>,
         failing_since -> Nullable<Timestamp>,
         cause -> BigInt,
+        element -> Nullable<Integer>,
+    }
+}
+
+diesel::table! {
+    hapax_queue (consumer, queue) {
+        consumer -> Text,
+        queue -> Text,
+        id_settings -> Text,
+        recorded_at -> Timestamp,
     }
 }
 

@@ -8,10 +8,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use diesel::connection::SimpleConnection;
 
 use super::tables::{Columns, State};
-use super::{Verdict, World};
+use super::{Verdict, World, decode, envelope};
 use crate::applier::{AnyApplier, Error, RawEvent, Tx};
 use crate::config::Config;
-use crate::event::{Envelope, Event};
+use crate::event::Event;
 use crate::service::Service;
 use crate::store::Failure;
 
@@ -55,19 +55,22 @@ impl AnyApplier for Faulty {
 }
 
 impl<'a> Drills<'a> {
-    pub fn new<E: AsRef<str>>(
+    pub fn new(
         config: &'a Config,
         service: &'a dyn Fn() -> Service,
         schema: &'a str,
-        events: impl IntoIterator<Item = E>,
+        bodies: &[impl AsRef<[u8]>],
     ) -> Result<Self, String> {
-        let queue = config.queues.first();
-        let envelope = queue.map_or_else(Envelope::default, |queue| queue.envelope.clone());
-        let read = |(index, body): (usize, E)| {
-            let event = envelope.read(body.as_ref());
-            event.map_err(|error| format!("event {} cannot be read: {error}", index + 1))
-        };
-        let events = events.into_iter().enumerate().map(read).collect::<Result<Vec<_>, _>>()?;
+        let registry = service().registry(config).map_err(|error| error.to_string())?;
+        let envelope = envelope(config, &registry);
+        let mut events = Vec::new();
+        for (number, body) in (1..).zip(bodies) {
+            for event in decode(&envelope, body.as_ref(), number) {
+                events.push(
+                    event.map_err(|error| format!("event {number} cannot be read: {error}"))?,
+                );
+            }
+        }
         let (expected, ignored) = (State::default(), Columns::new());
         Ok(Self { config, service, schema, events, expected, ignored, notes: Vec::new() })
     }

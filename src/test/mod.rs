@@ -37,16 +37,17 @@ mod drills;
 mod tables;
 
 use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
 use diesel::connection::{Connection, InstrumentationEvent, SimpleConnection};
 use diesel::result::QueryResult;
 
-use crate::applier::{AnyApplier, Error, RawEvent, Tx};
+use crate::applier::{AnyApplier, Error, RawEvent, Registry, Tx};
 use crate::apply::{self, Application, Candidate, apply_batch};
 use crate::config::Config;
-use crate::event::{Envelope, Event};
+use crate::event::{Content, Envelope, Event, Malformed};
 use crate::outbox::Outlet;
 use crate::service::Service;
 use crate::store::{
@@ -115,6 +116,36 @@ pub fn on(url: &str) -> Home {
     }
 }
 
+/// Tests use the appliers of this configuration and read messages as `queue` does, with its
+/// envelope and decoder. They run beside the configured database, as with [`on`].
+///
+/// # Panics
+/// The configuration has no such queue.
+#[track_caller]
+pub fn configured(mut config: Config, queue: &str) -> Home {
+    config.queues.retain(|candidate| candidate.name == queue);
+    assert!(!config.queues.is_empty(), "the configuration has no queue named {queue:?}");
+    Home(config)
+}
+
+/// The envelope of the first queue, or the native one.
+fn envelope(config: &Config, registry: &Registry) -> Envelope {
+    config.queues_for(registry).into_iter().next().map(|queue| queue.envelope).unwrap_or_default()
+}
+
+/// The events of the message with this number, without those of ignored types.
+fn decode(envelope: &Envelope, body: &[u8], number: usize) -> Vec<Result<Event, Malformed>> {
+    let parts = match envelope.decode(body, &format!("test-{number}")) {
+        Ok(parts) => parts.into_iter().map(|part| part.content),
+        Err(error) => return vec![Err(error)],
+    };
+    parts.filter(|part| !matches!(part, Content::Ignored(_))).map(Content::into_event).collect()
+}
+
+fn as_bytes(events: impl IntoIterator<Item = impl AsRef<str>>) -> Vec<Vec<u8>> {
+    events.into_iter().map(|event| event.as_ref().into()).collect()
+}
+
 fn temporary() -> Home {
     on(&format!("sqlite://{}", std::env::temp_dir().join("hapax_test").display()))
 }
@@ -154,7 +185,7 @@ pub(crate) fn drill(
     config: &Config,
     service: &Service,
     schema: &str,
-    events: &[&str],
+    events: &[impl AsRef<[u8]>],
 ) -> Result<Vec<String>, String> {
     drills::Drills::new(config, &|| service.clone(), schema, events)?.exactly_once()
 }
@@ -169,7 +200,7 @@ impl Home {
         World::open(&self.0, &service, schema).unwrap_or_else(|error| panic!("{error}"))
     }
 
-    /// Plays what a delivery can go through, with these events (bodies of messages in hapax's own envelope), each time on a
+    /// Plays what a delivery can go through, with these events (bodies of messages), each time on a
     /// database of its own: alone and in order, again, after a rollback, after a panic, together in one transaction, in pairs,
     /// and with the tables gone. All ways have to leave the same rows. Returns what is no mistake, but seldom meant so, and
     /// prints it: values that come from the clock or a random number.
@@ -185,7 +216,7 @@ impl Home {
         schema: &str,
         events: impl IntoIterator<Item = E>,
     ) -> Vec<String> {
-        let notes = drills::Drills::new(&self.0, &service, schema, events)
+        let notes = drills::Drills::new(&self.0, &service, schema, &as_bytes(events))
             .and_then(|mut drills| drills.exactly_once())
             .unwrap_or_else(|report| panic!("{report}"));
         notes.iter().for_each(|note| eprintln!("note: {note}"));
@@ -204,7 +235,7 @@ impl Home {
         schema: &str,
         events: impl IntoIterator<Item = E>,
     ) {
-        drills::Drills::new(&self.0, &service, schema, events)
+        drills::Drills::new(&self.0, &service, schema, &as_bytes(events))
             .and_then(|mut drills| drills.in_any_order())
             .unwrap_or_else(|report| panic!("{report}"));
     }
@@ -272,6 +303,9 @@ impl AnyApplier for Confined {
 /// A test's own database, with the appliers of a service. It is gone when this is dropped.
 pub struct World {
     appliers: BTreeMap<String, Arc<dyn AnyApplier>>,
+    envelope: Envelope,
+    /// The number of messages delivered, for their ids.
+    delivered: AtomicUsize,
     scratch: Scratch,
     home: Store,
     store: Store,
@@ -299,6 +333,8 @@ impl World {
                 .iter()
                 .map(|(name, applier)| (name.to_owned(), applier.clone()))
                 .collect(),
+            envelope: envelope(config, &registry),
+            delivered: AtomicUsize::new(0),
             home,
             store: Store::new(scratch.url.clone(), CONNECTIONS),
             scratch,
@@ -326,15 +362,39 @@ impl World {
         Ok(())
     }
 
-    /// Delivers a message with this body, in hapax's own envelope: `{"event_id": …, "event_type": …, "payload": …}`.
+    /// Delivers a message that contains one event. Without [`configured`], the body has the native
+    /// envelope: `{"event_id": …, "event_type": …, "payload": …}`.
+    ///
+    /// # Panics
+    /// The message contains no event or several; use [`Self::deliver_bytes`] for those.
+    #[track_caller]
     pub fn deliver(&self, body: &str) -> Verdict {
-        self.deliver_together(&[body]).remove(0)
+        let mut verdicts = self.deliver_bytes(body.as_bytes());
+        assert!(
+            verdicts.len() == 1,
+            "the message has {} events; use deliver_bytes",
+            verdicts.len()
+        );
+        verdicts.remove(0)
     }
 
-    /// Delivers messages at once. Events of one type that follow each other are applied in one transaction.
+    /// Delivers any message under a new message id. Returns a verdict for each of its events,
+    /// except those of ignored types.
+    pub fn deliver_bytes(&self, body: &[u8]) -> Vec<Verdict> {
+        self.deliver_all(&[body])
+    }
+
+    /// Delivers messages at once. Consecutive events of one type are applied in one transaction.
     pub fn deliver_together(&self, bodies: &[&str]) -> Vec<Verdict> {
-        let events: Vec<Result<Event, _>> =
-            bodies.iter().map(|body| Envelope::default().read(body)).collect();
+        self.deliver_all(bodies)
+    }
+
+    fn deliver_all(&self, bodies: &[impl AsRef<[u8]>]) -> Vec<Verdict> {
+        let number = || self.delivered.fetch_add(1, Ordering::Relaxed);
+        let events: Vec<Result<Event, _>> = bodies
+            .iter()
+            .flat_map(|body| decode(&self.envelope, body.as_ref(), number()))
+            .collect();
         let type_of =
             |event: &Result<Event, _>| event.as_ref().ok().map(|event| event.event_type.clone());
         let of_one_type =

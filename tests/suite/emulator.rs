@@ -13,7 +13,10 @@ fn messages_are_sent_received_and_deleted_one_by_one_and_in_batches() {
         let client = client(&emulator.endpoint());
         let id = client.send_message("q", "@a=1&b é😀+%", 0).await.unwrap();
         let message = client.receive_message("q", 0).await.unwrap().unwrap();
-        assert_eq!((message.msg_id, message.msg_body.as_str()), (id, "@a=1&b é😀+%"));
+        assert_eq!(
+            (message.msg_id, str::from_utf8(&message.msg_body).unwrap()),
+            (id, "@a=1&b é😀+%")
+        );
         assert_eq!(message.next_visible_time - message.enqueue_time, 30);
         client.delete_message("q", &message.receipt_handle).await.unwrap();
         let bodies: Vec<String> = (0..16).map(|n| format!("body {n}")).collect();
@@ -48,7 +51,7 @@ fn a_long_poll_answers_as_soon_as_a_message_arrives() {
         assert!(client.receive_message("q", 20).await.unwrap().is_some());
         client.send_message("q", "y", 1).await.unwrap();
         let message = client.receive_message("q", 20).await.unwrap().unwrap();
-        assert!(["x", "y"].contains(&message.msg_body.as_str()));
+        assert!(["x", "y"].contains(&str::from_utf8(&message.msg_body).unwrap()));
     });
 }
 

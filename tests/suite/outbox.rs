@@ -308,7 +308,7 @@ async fn messages_of_a_key_keep_their_order(kind: Kind) {
             break;
         }
         for message in messages {
-            let event: serde_json::Value = serde_json::from_str(&message.msg_body).unwrap();
+            let event: serde_json::Value = serde_json::from_slice(&message.msg_body).unwrap();
             let told = event["payload"].as_i64().unwrap();
             seen.entry(told / 1_000).or_default().push(told % 1_000);
         }

@@ -315,6 +315,7 @@ fn held_message() -> NewHeldMessage {
         failing_since: None,
         copies: 1,
         cause: 0,
+        element: None,
     }
 }
 

@@ -8,6 +8,8 @@ use crate::cmq::MAX_BATCH_MESSAGES;
 pub const POLL_MESSAGES: usize = MAX_BATCH_MESSAGES;
 /// Polls of one queue in the air at most.
 const MAX_POLLS: usize = 32;
+/// The number of events that the polls in flight for one queue may be expected to return.
+const MAX_POLLED_EVENTS: usize = 2_048;
 /// More polls than this are wanted of a queue that has more than it gives at once.
 const BACKLOG_POLLS: usize = 4;
 /// Shortest time between two polls of a queue that has nothing. It matters only where the queue
@@ -113,7 +115,10 @@ impl Queue {
         // The first poll is answered at once, and says nothing of how soon the next will be.
         let is_first = !std::mem::replace(&mut self.has_answered, true);
         self.wanted = match messages {
-            POLL_MESSAGES.. => (self.wanted + 1).min(MAX_POLLS),
+            // Split messages yield more events per poll, so fewer polls fit in memory.
+            POLL_MESSAGES.. => {
+                (self.wanted + 1).min(MAX_POLLS).min(MAX_POLLED_EVENTS.div_ceil(messages))
+            }
             _ => (self.wanted / 2).max(1),
         };
         if messages == 0 && !is_first {

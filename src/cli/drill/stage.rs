@@ -302,7 +302,7 @@ impl Scene<'_> {
                 }
                 for message in received {
                     _ = next.queue.delete(now, &message.receipt_handle);
-                    let event = Envelope::default().read(&message.body);
+                    let event = Envelope::default().read(&String::from_utf8_lossy(&message.body));
                     passed_on.push(event.map_or("malformed".to_owned(), |event| event.id));
                 }
             }

@@ -31,6 +31,9 @@ fn print(beside: &Beside) {
         "held message {id}: {reason}, queue {queue}, {copies} {}",
         if *copies == 1 { "copy" } else { "copies" }
     );
+    if let Some(index) = message.element {
+        println!("  element {index} of message {}", printable(&message.message_id));
+    }
     println!("  {}", printable(&message.detail));
     println!("  held from {} to {}", time(message.first_held_at), time(message.last_held_at));
     println!("  next try: {}", next_try(message));

@@ -264,7 +264,7 @@ fn columns(config: &Config) -> Result<Vec<Column>, String> {
 /// How the body differs from hapax's own envelope: nothing where it does not. Members are known by the names that
 /// producers give them.
 fn envelope(body: &str) -> Result<Option<String>, Failure> {
-    let text = crate::event::decode(body);
+    let text = crate::event::Envelope::default().document(body.as_bytes()).unwrap_or(body.into());
     let json = json::parse(&text)
         .map_err(|malformed| Failure::usage(format!("the event cannot be read: {malformed}")))?;
     if json.member("specversion").is_some() {

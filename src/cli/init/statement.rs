@@ -236,13 +236,13 @@ fn fitting(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::event::{Deviations, Envelope};
+    use crate::event::Envelope;
     use crate::store::KINDS;
 
     /// The statement, the table that it needs, and what it leaves out, after what is said of its parameters.
     fn draft(payload: &str, columns: &[(&str, &str)]) -> (String, Option<String>, Vec<String>) {
         let body = format!(r#"{{"event_id":"e","event_type":"order.paid","payload":{payload}}}"#);
-        let event = Envelope::from(Deviations::default()).read(&body).unwrap();
+        let event = Envelope::default().read(&body).unwrap();
         let column = |(table, name): &(&str, &str)| Column {
             table_name: (*table).into(),
             name: (*name).into(),

@@ -11,7 +11,7 @@ fn queue(change: impl FnOnce(&mut Attributes)) -> Queue {
 }
 
 fn send(queue: &mut Queue, now: UnixMillis, id: &str) {
-    queue.send(now, id.into(), format!("body of {id}"), 0).unwrap();
+    queue.send(now, id.into(), format!("body of {id}").into(), 0).unwrap();
 }
 
 fn ids(received: &[Received]) -> Vec<&str> {
@@ -98,7 +98,7 @@ fn bodies_and_numbers_of_messages_have_limits() {
         attributes.max_message_bytes = 1_024;
         attributes.max_messages = 1;
     });
-    let mut send = |body: String| queue.send(START, "a".into(), body, 0);
+    let mut send = |body: String| queue.send(START, "a".into(), body.into(), 0);
     assert_eq!(send(String::new()), Err(SendError::BodyEmpty));
     assert_eq!(send("x".repeat(1_025)), Err(SendError::BodyTooLong));
     assert_eq!(send("x".repeat(1_024)), Ok(()));

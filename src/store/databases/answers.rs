@@ -53,7 +53,7 @@ impl ColumnOf {
 /// Hapax's own tables that it writes to, as a list in SQL.
 pub const OWN_TABLES: &str = "('processed_event', 'processed_event_type', 'processed_event_time', 'processed_event_payload',
     'processed_event_open', 'held_message', 'held_cause', 'held_decision', 'hapax_paused', 'hapax_activity', 'hapax_tables',
-    'outbox_message')";
+    'hapax_queue', 'outbox_message')";
 
 /// UTC.
 #[derive(QueryableByName)]

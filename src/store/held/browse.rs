@@ -28,6 +28,14 @@ pub struct HeldMessage {
     pub next_try: Option<NaiveDateTime>,
     pub failing_since: Option<NaiveDateTime>,
     pub cause: i64,
+    pub element: Option<i32>,
+}
+
+impl HeldMessage {
+    /// The index of a split element.
+    pub fn element_index(&self) -> Option<u32> {
+        self.element.map(i32::cast_unsigned)
+    }
 }
 
 /// A held message without its body, which can be long.
@@ -144,6 +152,21 @@ pub fn find_held(
     h::table
         .filter(h::consumer.eq(consumer))
         .filter(h::id.eq(id))
+        .select(HeldMessage::as_select())
+        .first(connection)
+        .optional()
+}
+
+/// A held message of `consumer` by its queue and hold key.
+pub fn find_by_hold_key(
+    connection: &mut DbConnection,
+    consumer: &str,
+    queue: &str,
+    hold_key: &[u8],
+) -> QueryResult<Option<HeldMessage>> {
+    use held_message as h;
+    h::table
+        .filter(h::consumer.eq(consumer).and(h::queue.eq(queue)).and(h::hold_key.eq(hold_key)))
         .select(HeldMessage::as_select())
         .first(connection)
         .optional()

@@ -11,7 +11,8 @@ use diesel::prelude::*;
 use super::schema::held_message;
 
 pub use browse::{
-    HeldBrief, HeldFilter, HeldMessage, brief_held, find_held, list_held, newest_of_cause,
+    HeldBrief, HeldFilter, HeldMessage, brief_held, find_by_hold_key, find_held, list_held,
+    newest_of_cause,
 };
 pub use cause::{HeldCause, held_causes};
 pub use decision::{Decision, HeldDecision, Person, decide, decide_unsent, decisions};
@@ -152,6 +153,8 @@ pub struct NewHeldMessage {
     pub hold_key: Vec<u8>,
     /// The message's id.
     pub message_id: String,
+    /// The index of a split element.
+    pub element: Option<i32>,
     /// The event's id, where one could be read.
     pub event_id: Option<String>,
     /// The event's type, where one could be read.
@@ -160,7 +163,7 @@ pub struct NewHeldMessage {
     pub reason: &'static str,
     /// The reason in a sentence.
     pub detail: String,
-    /// The body, byte by byte as it was received.
+    /// The body, byte by byte as it was received; of a split element, its excerpt.
     pub body: Vec<u8>,
     /// When the producer sent it, UTC.
     pub enqueued_at: Option<NaiveDateTime>,

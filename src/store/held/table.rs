@@ -28,7 +28,7 @@ pub fn park(
     let mut seen = HashSet::new();
     for message in messages {
         // The same message can be delivered twice.
-        if !seen.insert((message.queue.clone(), message.message_id.clone())) {
+        if !seen.insert((message.queue.clone(), message.message_id.clone(), message.element)) {
             continue;
         }
         let key = (message.queue.clone(), message.hold_key.clone());
@@ -148,12 +148,14 @@ pub fn lock(tx: &mut DbConnection, messages: &[&HeldMessage]) -> QueryResult<Loc
     let ids: Vec<i64> = messages.iter().map(|message| message.id).collect();
     let rows = || h::table.filter(h::id.eq_any(&ids));
     diesel::update(rows()).set(h::tries.eq(h::tries)).execute(tx)?;
-    let found: Vec<(i64, i64, String, String)> =
-        rows().select((h::id, h::cause, h::reason, h::message_id)).load(tx)?;
-    let names = messages.iter().map(|message| (message.id, message.message_id.as_str()));
-    let names: HashMap<i64, &str> = names.collect();
-    let same = found.into_iter().filter(|(id, .., name)| names.get(id) == Some(&name.as_str()));
-    Ok(Locked { rows: same.map(|(id, cause, reason, _)| (id, (cause, reason))).collect() })
+    let found: Vec<(i64, i64, String, String, Option<i32>)> =
+        rows().select((h::id, h::cause, h::reason, h::message_id, h::element)).load(tx)?;
+    let expected: HashSet<_> =
+        messages.iter().map(|held| (held.id, held.message_id.as_str(), held.element)).collect();
+    let same = found
+        .into_iter()
+        .filter(|(id, .., message_id, element)| expected.contains(&(*id, message_id, *element)));
+    Ok(Locked { rows: same.map(|(id, cause, reason, ..)| (id, (cause, reason))).collect() })
 }
 
 /// A held message and others of the same event, `limit` at most.

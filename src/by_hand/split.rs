@@ -1,0 +1,136 @@
+//! Retries a message that was held whole, on a queue that now splits its messages.
+
+use super::{ByHand, Tried, held_for};
+use crate::apply::Held;
+use crate::event::{Content, Envelope, Part};
+use crate::store::{
+    DbConnection, HeldMessage, HoldReason, NewHeldMessage, find_by_hold_key, lock, park, release,
+};
+
+/// Limits of one INSERT, well below the databases' limits on parameters and packet size.
+const INSERT_ROWS: usize = 256;
+const INSERT_BYTES: usize = 1 << 20;
+
+impl ByHand {
+    /// Replaces the row with one row per element in one transaction, then tries each of them.
+    pub(super) fn split_and_retry(
+        &self,
+        envelope: &Envelope,
+        held: Held<'_>,
+    ) -> Result<Tried, String> {
+        let message = held.message;
+        if held.correction.is_some() {
+            return Ok(Tried::Refused(
+                "a correction applies to one event; retry the message without a payload to split \
+                 it, then correct the element that remains held",
+            ));
+        }
+        if matches!(held_for(message), HoldReason::Unclear | HoldReason::InHand) {
+            return Ok(Tried::Refused(
+                "the message awaits a decision as a single event; resolve it with the envelope \
+                 under which it was held",
+            ));
+        }
+        let parts = match envelope.decode(&message.body, &message.message_id) {
+            Ok(parts) => parts,
+            Err(error) => return Ok(Tried::Held(HoldReason::Malformed, error.0)),
+        };
+        let rows = parts.into_iter().filter_map(|part| self.element_row(envelope, message, part));
+        let rows: Vec<NewHeldMessage> = rows.collect();
+        let replaced = self.store.transact_here(|tx| self.replace(tx, message, &rows));
+        if !replaced.map_err(|error| error.to_string())? {
+            return Ok(Tried::Refused(
+                "the held message has changed in the meantime; list it again",
+            ));
+        }
+        let mut outcomes = Vec::new();
+        for row in &rows {
+            let find = |tx: &mut _| find_by_hold_key(tx, &self.consumer, &row.queue, &row.hold_key);
+            let found = self.store.read_here(find).map_err(|error| error.to_string())?;
+            // An element that was held before may be under correction.
+            if let Some(message) = &found.filter(|row| held_for(row) != HoldReason::InHand) {
+                outcomes.push(self.retry(Held { message, was_not_applied: false, ..held })?);
+            }
+        }
+        Ok(summary(outcomes))
+    }
+
+    fn element_row(
+        &self,
+        envelope: &Envelope,
+        whole: &HeldMessage,
+        part: Part,
+    ) -> Option<NewHeldMessage> {
+        let element = part.element?;
+        let (event, reason, detail) = match part.content {
+            Content::Ignored(_) => return None,
+            Content::Malformed(error) => (None, HoldReason::Malformed, error.0),
+            Content::Event(event) => {
+                let detail = "split from a held message and not tried yet; retry it".to_owned();
+                (Some((event.id, event.event_type)), HoldReason::GivenUp, detail)
+            }
+        };
+        let (event_id, event_type) = event.unzip();
+        let body = element.excerpt().into_bytes();
+        Some(NewHeldMessage {
+            consumer: self.consumer.clone(),
+            queue: whole.queue.clone(),
+            hold_key: envelope.hold_key(&body, &whole.message_id, Some(element.index)).0.to_vec(),
+            message_id: whole.message_id.clone(),
+            element: Some(element.index.cast_signed()),
+            event_id,
+            event_type,
+            reason: reason.as_str(),
+            detail,
+            body,
+            enqueued_at: whole.enqueued_at,
+            first_held_at: whole.first_held_at,
+            last_held_at: whole.last_held_at,
+            tries: 0,
+            next_try: None,
+            failing_since: None,
+            copies: whole.copies,
+            cause: 0,
+        })
+    }
+
+    /// Returns false if the row has changed since it was read.
+    fn replace(
+        &self,
+        tx: &mut DbConnection,
+        whole: &HeldMessage,
+        rows: &[NewHeldMessage],
+    ) -> diesel::QueryResult<bool> {
+        let locked = lock(tx, &[whole])?;
+        if locked.reason(whole) != Some(&whole.reason) {
+            return Ok(false);
+        }
+        let largest = rows.iter().map(|row| row.body.len()).max().unwrap_or(1);
+        for chunk in rows.chunks((INSERT_BYTES / largest).clamp(1, INSERT_ROWS)) {
+            park(tx, &self.consumer, chunk.to_vec())?;
+        }
+        release(tx, &self.consumer, &[whole], &locked)?;
+        Ok(true)
+    }
+}
+
+/// The outcome that needs the most attention.
+fn summary(outcomes: Vec<Tried>) -> Tried {
+    let total = outcomes.len();
+    let held = outcomes.iter().filter(|outcome| matches!(outcome, Tried::Held(..))).count();
+    let urgency = |outcome: &Tried| match outcome {
+        Tried::Duplicate => 0,
+        Tried::Applied => 1,
+        Tried::HandedOver => 2,
+        Tried::Refused(_) => 3,
+        Tried::Held(..) => 4,
+    };
+    match outcomes.into_iter().max_by_key(urgency).unwrap_or(Tried::Duplicate) {
+        Tried::Held(reason, detail) => {
+            let detail =
+                format!("{held} of its {total} events, now under ids of their own: {detail}");
+            Tried::Held(reason, detail)
+        }
+        outcome => outcome,
+    }
+}

@@ -1,0 +1,37 @@
+//! `hapax_queue`: the id settings with which each queue was last consumed.
+
+use diesel::prelude::*;
+
+use super::databases::DbConnection;
+use super::schema::hapax_queue as q;
+
+/// The recorded id settings of a queue.
+pub fn recorded_id_settings(
+    tx: &mut DbConnection,
+    consumer: &str,
+    queue: &str,
+) -> QueryResult<Option<String>> {
+    q::table.find((consumer, queue)).select(q::id_settings).first(tx).optional()
+}
+
+/// Records the id settings of a queue, and returns the previous ones.
+///
+/// # Errors
+/// A unique violation if another instance records the queue for the first time concurrently.
+pub fn record_id_settings(
+    tx: &mut DbConnection,
+    consumer: &str,
+    queue: &str,
+    settings: &str,
+) -> QueryResult<Option<String>> {
+    let previous = recorded_id_settings(tx, consumer, queue)?;
+    let values = (q::id_settings.eq(settings), q::recorded_at.eq(tx.database().now()?));
+    match &previous {
+        Some(previous) if previous == settings => 0,
+        Some(_) => diesel::update(q::table.find((consumer, queue))).set(values).execute(tx)?,
+        None => diesel::insert_into(q::table)
+            .values((q::consumer.eq(consumer), q::queue.eq(queue), values))
+            .execute(tx)?,
+    };
+    Ok(previous)
+}
