@@ -33,8 +33,8 @@ get_promtool() {
         dpkg -x prometheus_*.deb . && rm prometheus_*.deb)
 }
 
-# Installs a conda-forge package into its own folder, unless an earlier call completed there.
-get_from_conda() { # get_from_conda FOLDER SPEC
+# Installs conda-forge packages into their own folder, unless an earlier call completed there.
+get_from_conda() { # get_from_conda FOLDER SPEC…
     [ ! -e "$1/is-complete" ] || return 0
     if ! command -v micromamba >/dev/null; then
         echo "cannot install $2: micromamba is not on PATH; see tests/README.md" >&2
@@ -43,7 +43,7 @@ get_from_conda() { # get_from_conda FOLDER SPEC
     echo "installing from conda-forge: $2" >&2
     rm -rf "$1"
     timeout --foreground 15m micromamba create --yes --quiet --prefix "$1" \
-        --override-channels --channel conda-forge "$2" >&2 && touch "$1/is-complete"
+        --override-channels --channel conda-forge "${@:2}" >&2 && touch "$1/is-complete"
 }
 
 # python_with NAME MODULE PACKAGE…: sets `python` to that of an environment target/NAME which has these packages.
