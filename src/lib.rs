@@ -64,6 +64,7 @@ pub mod emulator;
 pub mod event;
 mod failpoint;
 mod http;
+mod input;
 #[doc(hidden)]
 pub mod outbox;
 mod service;

@@ -6,6 +6,7 @@ mod demo;
 mod dev;
 mod drill;
 mod emulator;
+mod event_file;
 mod explain;
 mod held;
 mod init;

@@ -142,7 +142,7 @@ impl Reload {
 }
 
 fn hash_of_file(file: &Path) -> Option<u64> {
-    std::fs::read(file).ok().map(|text| hash_of(&text))
+    crate::input::read_text(file).ok().map(|text| hash_of(text.as_bytes()))
 }
 
 /// On a thread that nobody waits for: a secret may come from a pipe that says nothing any more.

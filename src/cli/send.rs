@@ -1,13 +1,12 @@
 //! `hapax send`
 
-use std::collections::VecDeque;
-use std::io::{BufRead, BufReader, IsTerminal, Read, Write};
+use std::io::{IsTerminal, Write};
 use std::path::{Path, PathBuf};
 
 use base64::prelude::{BASE64_STANDARD, Engine};
 use clap::Args;
-use serde::de::IgnoredAny;
 
+use super::event_file::{self, Sample};
 use super::{Failure, credentials_for, load};
 use crate::cmq::{
     Client, CredentialProvider, Endpoint, ErrorClass, MAX_BATCH_MESSAGES, MAX_MESSAGE_BYTES,
@@ -17,7 +16,8 @@ use crate::cmq::{
 pub struct SendArguments {
     /// Bodies to send; without any, and without --file, they are read from standard input
     bodies: Vec<String>,
-    /// Send each line of this file as a message, and JSON that takes several lines as one; - is standard input
+    /// Send the messages in this file: one per line, or JSON, XML or Base64 over several lines;
+    /// - is standard input
     #[arg(long, value_name = "FILE", conflicts_with = "bodies")]
     file: Option<PathBuf>,
     /// The endpoint, for example http://127.0.0.1:19324, instead of the configuration's
@@ -49,8 +49,7 @@ const BAR_CHARS: u64 = 30;
 pub fn send(config: &Path, arguments: SendArguments) -> Result<(), Failure> {
     let is_file = |body: &&String| !body.trim_start().starts_with('{') && Path::new(body).is_file();
     if let Some(name) = arguments.bodies.iter().find(is_file) {
-        let text =
-            format!("{name} is a file; send each of its lines as a message with --file {name}");
+        let text = format!("{name} is a file; send its messages with --file {name}");
         return Err(Failure::usage(text));
     }
     actix::System::new().block_on(async move {
@@ -63,8 +62,13 @@ pub fn send(config: &Path, arguments: SendArguments) -> Result<(), Failure> {
         // As elsewhere, standard input.
         bodies.retain(|body| body != "-");
         let sent = match (bodies.is_empty(), file) {
-            (false, _) => send_all(&target, bodies.into_iter().map(Ok), delay).await?,
-            (true, file) => send_all(&target, messages(file.as_deref())?, delay).await?,
+            (false, _) => {
+                send_all(&target, bodies.iter().map(|body| Ok(Sample::inline(body))), delay).await?
+            }
+            (true, file) => {
+                send_all(&target, messages(file.as_deref().unwrap_or(Path::new("-")))?, delay)
+                    .await?
+            }
         };
         let queue = &target.queue;
         target.show(0, 0);
@@ -112,91 +116,44 @@ impl Target {
 }
 
 /// The messages in a file or in standard input.
-fn messages(file: Option<&Path>) -> Result<impl Iterator<Item = std::io::Result<String>>, Failure> {
-    let reader: Box<dyn Read> = match file {
-        Some(file) if file != Path::new("-") => {
-            let open = std::fs::File::open(file);
-            Box::new(open.map_err(|error| {
-                Failure::usage(format!("{} cannot be read: {error}", file.display()))
-            })?)
+fn messages(file: &Path) -> Result<impl Iterator<Item = Result<Sample, String>>, Failure> {
+    if file == Path::new("-") {
+        if std::io::stdin().is_terminal() {
+            eprintln!("reading messages from the terminal, one per line; end with Ctrl-D");
         }
-        _ => {
-            if std::io::stdin().is_terminal() {
-                eprintln!("reading messages from the terminal, one a line; end with Ctrl-D");
-            }
-            Box::new(std::io::stdin())
-        }
-    };
-    let lines = BufReader::new(reader).lines();
-    let mut lines = lines.filter(|line| !matches!(line, Ok(text) if text.trim().is_empty()));
-    let mut begun = VecDeque::new();
-    Ok(std::iter::from_fn(move || next_message(&mut begun, &mut lines)))
-}
-
-/// The next line, with those behind it if it begins a JSON value that they end. `begun` keeps lines that were read for that,
-/// and did not.
-fn next_message(
-    begun: &mut VecDeque<String>,
-    lines: &mut impl Iterator<Item = std::io::Result<String>>,
-) -> Option<std::io::Result<String>> {
-    if begun.is_empty() {
-        match lines.next()? {
-            Ok(line) => begun.push_back(line),
-            error => return Some(error),
+    } else if file.is_file() && !file.starts_with("/dev") {
+        // Sending cannot be undone, so check a file that can be read twice before starting.
+        if let Some(error) = event_file::open(file)?.find_map(Result::err) {
+            return Err(Failure::running(format!("{error}; nothing was sent")));
         }
     }
-    let mut message = begun[0].clone();
-    for place in 1.. {
-        match serde_json::from_str::<IgnoredAny>(&message) {
-            Ok(_) => {
-                begun.drain(..place);
-                return Some(Ok(message));
-            }
-            Err(error) if !error.is_eof() || message.len() > MAX_MESSAGE_BYTES => break,
-            Err(_) => {}
-        }
-        if place == begun.len() {
-            match lines.next() {
-                Some(Ok(line)) => begun.push_back(line),
-                Some(error) => return Some(error),
-                None => break,
-            }
-        }
-        message.push('\n');
-        message.push_str(&begun[place]);
-    }
-    // Its lines would be messages that nobody meant.
-    if matches!(begun[0].trim(), "{" | "[") {
-        let reason = "the JSON that begins here is wrong, or does not end";
-        return Some(Err(std::io::Error::other(reason)));
-    }
-    begun.pop_front().map(Ok)
+    event_file::open(file)
 }
 
 /// Sends in batches, bounded by number and by bytes; prints a message id a line. Returns how many.
 async fn send_all(
     target: &Target,
-    bodies: impl Iterator<Item = std::io::Result<String>>,
+    bodies: impl Iterator<Item = Result<Sample, String>>,
     delay: u32,
 ) -> Result<usize, Failure> {
     let (mut batch, mut bytes, mut sent, mut read) = (Vec::new(), 0, 0, 0);
-    for (index, body) in bodies.enumerate() {
-        let body = match body {
-            Ok(body) => body,
+    let mut has_seen_array = false;
+    for sample in bodies {
+        let Sample { origin, body, warning } = match sample {
+            Ok(sample) => sample,
             Err(error) => {
-                send_batch(target, &mut batch, delay, sent).await?;
-                let text = format!(
-                    "message {} cannot be read, and only those before it were sent: {error}",
-                    index + 1
-                );
-                return Err(Failure::running(text));
+                sent += send_batch(target, &mut batch, delay, sent).await?;
+                return Err(Failure::running(format!("{error}; messages sent before it: {sent}")));
             }
         };
+        if let Some(warning) = warning {
+            eprintln!("warning: {origin}: {warning}; sending it unchanged");
+        } else if !has_seen_array && body.trim_ascii_start().starts_with(b"[") {
+            has_seen_array = true;
+            eprintln!("note: {origin}: an array is one message; envelope.split reads its elements");
+        }
         read += body.len() as u64 + 1;
-        let body = match target.base64 {
-            true => BASE64_STANDARD.encode(body),
-            false => body,
-        };
+        let body = if target.base64 { BASE64_STANDARD.encode(body).into_bytes() } else { body };
         if batch.len() == MAX_BATCH_MESSAGES || bytes + body.len() > MAX_MESSAGE_BYTES {
             sent += send_batch(target, &mut batch, delay, sent).await?;
             target.show(read, sent);
@@ -212,15 +169,14 @@ async fn send_all(
 /// A queue may take less at once than the protocol allows: then the batch goes in halves.
 async fn send_batch(
     target: &Target,
-    batch: &mut Vec<String>,
+    batch: &mut Vec<Vec<u8>>,
     delay: u32,
     sent_before: usize,
 ) -> Result<usize, Failure> {
     let (mut sent, mut size) = (0, batch.len());
     while sent < batch.len() {
         let part = &batch[sent..batch.len().min(sent + size)];
-        let bodies: Vec<&str> = part.iter().map(String::as_str).collect();
-        match target.client.batch_send_message(&target.queue, &bodies, delay).await {
+        match target.client.batch_send_message(&target.queue, part, delay).await {
             Ok(ids) => {
                 // Whoever reads no more ids wants the messages sent all the same.
                 let told = ids.iter().filter(|_| target.watched_bytes.is_none());
@@ -237,21 +193,4 @@ async fn send_batch(
     }
     batch.clear();
     Ok(sent)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_line_is_a_message_and_json_of_several_lines_is_one() {
-        let text = "{\"a\":1}\n{\n  \"b\": 2\n}\nnot json\n{\"torn\":\n{\"c\":3}\n[";
-        let (mut lines, mut begun) =
-            (text.lines().map(|line| Ok(line.to_owned())), VecDeque::new());
-        let mut next = || next_message(&mut begun, &mut lines);
-        for expected in ["{\"a\":1}", "{\n  \"b\": 2\n}", "not json", "{\"torn\":", "{\"c\":3}"] {
-            assert_eq!(next().unwrap().unwrap(), expected);
-        }
-        assert!(next().unwrap().is_err(), "its lines are no messages");
-    }
 }

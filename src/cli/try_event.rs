@@ -1,5 +1,6 @@
 //! `hapax try`
 
+use std::collections::HashMap;
 use std::convert::Infallible;
 use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -9,8 +10,10 @@ use diesel::Connection;
 use diesel::connection::InstrumentationEvent;
 
 use super::Failure;
+use super::event_file::{self, Decoded};
 use super::tables::{Tables, printable};
 use crate::applier::{AnyApplier, DeclaredApplier, DeclaredApplierError, RawEvent, Trial};
+use crate::apply::is_of;
 use crate::by_hand::ByHand;
 use crate::config::{Config, Problem};
 use crate::event::Event;
@@ -26,8 +29,8 @@ const ROWS_SHOWN: usize = 5;
 
 #[derive(Args)]
 pub struct TryArguments {
-    /// The event as a message's body has it, or a file with it; standard input if not given, or `-`. Several are tried one after
-    /// the other, as if each had been applied
+    /// A message body, or a file of messages; standard input if omitted or `-`. Each event sees the
+    /// changes of those before it
     #[arg(value_name = "EVENT", conflicts_with = "held")]
     events: Vec<String>,
     /// Take the event of this held message
@@ -42,24 +45,23 @@ pub fn try_event(service: &Service, file: &Path, arguments: &TryArguments) -> Re
     let config = super::load(file)?;
     let store = config.store();
     let by_hand = service.by_hand(&config, store.clone()).map_err(Failure::usage)?;
-    let events = match arguments.held {
-        Some(id) => vec![held(file, &by_hand, id)?],
-        None => given(arguments, &config)?,
+    let Decoded { events, skipped, conflict, .. } = match arguments.held {
+        Some(id) => Decoded { events: vec![held(file, &by_hand, id)?], ..Decoded::default() },
+        None => given(service, arguments, &config)?,
     };
-    for (place, event) in events.iter().enumerate() {
-        if events[..place].iter().any(|other| other.id == event.id) {
-            let text = format!(
-                "two of these have the event id {:?}: the second would change nothing",
-                event.id
-            );
-            return Err(Failure::usage(text));
+    if let Some(conflict) = conflict {
+        return Err(Failure::usage(conflict));
+    }
+    let mut appliers = HashMap::new();
+    for event in &events {
+        if !appliers.contains_key(&event.event_type) {
+            appliers.insert(event.event_type.clone(), applier_of(file, &config, &by_hand, event)?);
         }
     }
-    let appliers = events.iter().map(|event| applier_of(file, &config, &by_hand, event));
-    let appliers = appliers.collect::<Result<Vec<_>, _>>()?;
     let known: Vec<_> = events.iter().map(|event| known(&config, &store, event)).collect();
-    let tried =
-        rolled_back(&store, &events, |tx, number, context| appliers[number].try_on(tx, &context));
+    let tried = rolled_back(&store, &events, |tx, number, context| {
+        appliers[&events[number].event_type].try_on(tx, &context)
+    });
     let tried = tried.map_err(Failure::running)?;
     for ((event, known), tried) in events.iter().zip(known).zip(tried) {
         println!("event {:?} of type {:?}", event.id, event.event_type);
@@ -69,6 +71,7 @@ pub fn try_event(service: &Service, file: &Path, arguments: &TryArguments) -> Re
         tried.print()?;
         println!("{}; nothing was changed", known.unwrap_or("it would be applied"));
     }
+    skipped.iter().for_each(|note| println!("{note}; it would change nothing"));
     Ok(())
 }
 
@@ -133,7 +136,7 @@ fn check_statements(
 fn known(config: &Config, store: &Store, event: &Event) -> Option<&'static str> {
     let record = store.read_here(|tx| inspect(tx, &config.consumer, &event.id)).ok()?;
     let applied = record.claim?.claim.digest;
-    Some(match event.digest.0.starts_with(&applied) {
+    Some(match is_of(event, &applied) {
         true => "it was applied before, so it would change nothing",
         false => "its id was applied with another payload, so it would be held (conflict)",
     })
@@ -202,33 +205,20 @@ fn held(file: &Path, by_hand: &ByHand, id: i64) -> Result<Event, Failure> {
     by_hand.event(&message).map_err(Failure::running)
 }
 
-/// An event that is given itself, or by its file's name; else standard input has it.
-pub fn read_event(event: Option<&str>) -> Result<String, Failure> {
-    let unread = |error| Failure::usage(format!("the event cannot be read: {error}"));
-    match event {
-        Some(body) if body.trim_start().starts_with('{') => Ok(body.to_owned()),
-        Some(file) if file != "-" => std::fs::read_to_string(file)
-            .map_err(|error| unread(format!("{file:?} is no JSON object, and as a file: {error}"))),
-        _ => std::io::read_to_string(std::io::stdin()).map_err(|error| unread(error.to_string())),
-    }
-}
-
-fn given(arguments: &TryArguments, config: &Config) -> Result<Vec<Event>, Failure> {
-    let queue = arguments.queue.as_deref().unwrap_or(&config.queues[0].name);
-    let Some(queue) = config.queue(queue) else {
-        return Err(Failure::usage(format!("no [[queue]] has name = {queue:?}")));
+fn given(service: &Service, arguments: &TryArguments, config: &Config) -> Result<Decoded, Failure> {
+    let queues = config.queues_for(&service.registry(config).map_err(Failure::usage)?);
+    let name = arguments.queue.as_deref().unwrap_or(&queues[0].name);
+    let Some(queue) = queues.iter().find(|queue| queue.name == name) else {
+        return Err(Failure::usage(format!("no [[queue]] has name = {name:?}")));
     };
-    let read = |event: Option<&str>| {
-        queue.envelope.read(&read_event(event)?).map_err(|malformed| {
-            let text =
-                format!("this is no event as the queue {:?} brings them: {malformed}", queue.name);
-            Failure::running(text)
-        })
-    };
-    match arguments.events.as_slice() {
-        [] => Ok(vec![read(None)?]),
-        events => events.iter().map(|event| read(Some(event))).collect(),
+    let mut samples = Vec::new();
+    let standard_input = arguments.events.is_empty().then_some("-");
+    for argument in arguments.events.iter().map(String::as_str).chain(standard_input) {
+        samples.extend(event_file::read_argument(argument)?);
     }
+    event_file::decode(&samples, &queue.envelope).map_err(|reason| {
+        Failure::running(format!("{reason}; the queue {name:?} would hold it (malformed)"))
+    })
 }
 
 /// What would become of an event that fails for this.

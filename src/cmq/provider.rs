@@ -206,9 +206,10 @@ impl CredentialSource {
             Self::File(file) => {
                 let refuse =
                     |reason| ProviderError(format!("the file {}: {reason}", file.display()));
-                let bytes = std::fs::read(file).map_err(|error| refuse(error.to_string()))?;
+                let text =
+                    crate::input::read_text(file).map_err(|error| refuse(error.to_string()))?;
                 let FileFormat { secret_id, secret_key, token, expires_at } =
-                    parse(&bytes).map_err(refuse)?;
+                    parse(text.as_bytes()).map_err(refuse)?;
                 Ok(Current::new(Credentials::new(secret_id, secret_key, token), expires_at))
             }
             Self::InstanceRole(url) => {

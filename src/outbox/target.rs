@@ -203,7 +203,7 @@ impl TargetTable {
 
 fn read_certificates(file: &std::path::Path) -> Result<Vec<Certificate>, String> {
     let refuse = |reason: String| format!("ca: {}: {reason}", file.display());
-    let pem = std::fs::read(file).map_err(|error| refuse(error.to_string()))?;
+    let pem = crate::input::read_bytes(file).map_err(|error| refuse(error.to_string()))?;
     match Certificate::from_pem_bundle(&pem) {
         Ok(certificates) if !certificates.is_empty() => Ok(certificates),
         _ => Err(refuse("there is no certificate in it (PEM)".into())),

@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use serde_json::json;
 
+use super::event_file::{self, Decoded};
 use super::{Failure, load, logging, quiet_log};
 use crate::config::{Config, Log};
 use crate::service::Service;
@@ -25,7 +26,7 @@ pub struct DrillArguments {
     /// Only drills whose name contains this
     #[arg(long, value_name = "TEXT")]
     only: Option<String>,
-    /// Play instead what can happen to your own events: a file with one a line, as messages have them. All ways have to
+    /// Play instead what can happen to your own events: a file of messages. All ways have to
     /// leave the same rows
     #[arg(long, value_name = "FILE", conflicts_with_all = ["embedded", "only", "json"])]
     events: Option<PathBuf>,
@@ -80,11 +81,20 @@ fn drill_own(
 ) -> Result<(), Failure> {
     let read = |file: &Path| {
         let unread = |error| Failure::usage(format!("{}: {error}", file.display()));
-        std::fs::read_to_string(file).map_err(unread)
+        crate::input::read_text(file).map_err(unread)
     };
-    let (events, schema) = (read(events)?, schema.map(read).transpose()?);
-    let events: Vec<&str> = events.lines().filter(|line| !line.trim().is_empty()).collect();
-    let notes = crate::test::drill(config, service, schema.as_deref().unwrap_or_default(), &events)
+    let (samples, schema) = (event_file::read_all(events)?, schema.map(read).transpose()?);
+    let queues = config.queues_for(&service.registry(config).map_err(Failure::running)?);
+    let Decoded { events, mut messages, skipped, conflict } =
+        event_file::decode(&samples, &queues[0].envelope).map_err(Failure::running)?;
+    if let Some(conflict) = conflict {
+        return Err(Failure::running(conflict));
+    }
+    skipped.iter().for_each(|note| println!("note: {note}"));
+    // The drills deliver copies themselves, and expect each first delivery to be applied.
+    messages.dedup();
+    let bodies: Vec<_> = messages.into_iter().map(|index| &samples[index].body).collect();
+    let notes = crate::test::drill(config, service, schema.as_deref().unwrap_or_default(), &bodies)
         .map_err(Failure::running)?;
     notes.iter().for_each(|note| println!("note: {note}"));
     println!("whatever happens to them, these events are applied once: {}", events.len());

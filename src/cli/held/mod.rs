@@ -347,8 +347,7 @@ pub fn by_hand(service: &Service, tables: &Tables) -> Result<ByHand, Failure> {
 }
 
 pub fn read_payload(by_hand: &ByHand, file: &Path) -> Result<Payload, Failure> {
-    let text = std::fs::read_to_string(file).map_err(|error| error.to_string());
-    let payload = text.and_then(|text| by_hand.payload(&text));
+    let payload = by_hand.payload(&super::event_file::read_document(file)?);
     payload.map_err(|reason| Failure::usage(format!("{}: {reason}", file.display())))
 }
 
@@ -457,12 +456,11 @@ fn confirms(message: &HeldMessage) -> Result<bool, Failure> {
 /// Asks, and waits for an answer.
 pub fn confirmed(question: &str) -> Result<bool, Failure> {
     print!("{question} Type yes: ");
-    let mut answer = String::new();
-    let bytes = std::io::stdout().flush().and_then(|()| std::io::stdin().read_line(&mut answer));
-    if bytes.is_ok_and(|bytes| bytes == 0) {
-        return Err(Failure::usage("nobody answers; say --yes where nobody can"));
+    std::io::stdout().flush().map_err(Failure::running)?;
+    match crate::input::read_reply().map_err(Failure::usage)? {
+        Some(reply) => Ok(reply == "yes"),
+        None => Err(Failure::usage("nobody answers; say --yes where nobody can")),
     }
-    Ok(answer.trim() == "yes")
 }
 
 fn export(tables: &Tables, arguments: &ExportArguments) -> Result<(), Failure> {

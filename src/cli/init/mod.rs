@@ -1,20 +1,34 @@
-//! `hapax init`: a configuration for one's own database, queue and event.
+//! `hapax init`: writes a configuration from sample messages.
 
+mod fields;
+mod identity;
+mod layout;
+mod prompt;
+mod proposal;
+mod settings;
 mod statement;
+mod values;
 
-use std::io::{IsTerminal, Write};
 use std::path::Path;
 
 use clap::Args;
-use serde::de::IgnoredAny;
 
+use self::settings::{Choices, Settings};
 use self::statement::{Draft, Table};
 use super::Failure;
-use super::try_event::read_event;
+use super::event_file::{self, Sample, is_inline};
+use super::tables::printable;
 use crate::cmq::Endpoint;
 use crate::config::Config;
-use crate::event::json::{self, Json};
-use crate::store::{Column, DatabaseUrl, DbConnection};
+use crate::event::{Event, Zone};
+use crate::store::{Column, DatabaseUrl, DbConnection, server_time_zone};
+
+const EVENTS_SHOWN: usize = 5;
+const STATEMENT_HELP: &str = "\
+# `:name` is the payload's field `name`. A statement can also update rows and require a count:
+# sql = \"UPDATE account SET balance = balance + :amount WHERE id = :account_id\"
+# rows = 1
+";
 
 /// A text as TOML has it.
 fn quoted(text: &str) -> String {
@@ -41,9 +55,11 @@ pub struct InitArguments {
     /// The queue's endpoint, as the console shows it; without one the queue is emulated by `hapax dev`
     #[arg(long, value_name = "URL")]
     endpoint: Option<String>,
-    /// An event as a message's body has it, or a file with it; `-` for standard input
+    /// A sample message, or a file of one or more; `-` for standard input. Can be repeated
     #[arg(long, value_name = "EVENT")]
-    event: Option<String>,
+    event: Vec<String>,
+    #[command(flatten)]
+    choices: Choices,
 }
 
 /// Where events come from and where they go.
@@ -51,6 +67,7 @@ pub struct Places {
     database: String,
     queue: String,
     endpoint: String,
+    time_zone: Option<Zone>,
 }
 
 impl Default for Places {
@@ -60,6 +77,7 @@ impl Default for Places {
             database: "sqlite://app.db".into(),
             queue: "orders".into(),
             endpoint: "http://127.0.0.1:19324".into(),
+            time_zone: None,
         }
     }
 }
@@ -74,7 +92,16 @@ impl Places {
         self.database.parse().is_ok_and(|url: DatabaseUrl| !url.passwords().is_empty())
     }
 
-    /// A configuration, up to its appliers. `envelope` says how the queue's bodies differ from hapax's own.
+    /// Errors name no file, because they come from the arguments.
+    fn parse(&self, text: &str) -> Result<Config, Failure> {
+        let variable = |name: &str| match name {
+            URL_VARIABLE if self.has_password() => Some(self.database.clone()),
+            _ => std::env::var(name).ok(),
+        };
+        Config::parse(Path::new(""), text, variable).map_err(Failure::usage)
+    }
+
+    /// A configuration, up to its appliers. `envelope` holds the lines of `[queue.envelope]`.
     pub fn configuration(&self, envelope: Option<&str>) -> String {
         let database = match self.has_password() {
             true => format!("\"${{{URL_VARIABLE}}}\""),
@@ -84,7 +111,9 @@ impl Places {
             true => (CREDENTIALS, "     # `hapax dev` serves it"),
             false => ("", ""),
         };
-        let envelope = envelope.map(|envelope| format!("envelope = {envelope}\n"));
+        let envelope = envelope.map(|envelope| format!("\n[queue.envelope]\n{envelope}"));
+        let zone =
+            self.time_zone.map(|zone| format!("time_zone = \"{zone}\"\n")).unwrap_or_default();
         format!(
             "# It is yours to change; docs/configuration.md has all keys.
 
@@ -92,7 +121,7 @@ consumer = {consumer}             # this service: what it has applied is remembe
 
 [database]
 url = {database}
-{credentials}
+{zone}{credentials}
 [[queue]]
 name = {queue}
 endpoint = {endpoint}{served}
@@ -111,22 +140,34 @@ pub fn init(file: &Path, arguments: InitArguments) -> Result<(), Failure> {
         let text = "exists already; name another file with --config, or remove it";
         return Err(Failure::usage(format!("{} {text}", file.display())));
     }
-    let Answers { places, event: given, body } = ask(arguments)?;
-    let envelope = envelope(&body)?;
-    let text = places.configuration(envelope.as_deref());
-    let variable = |name: &str| match name {
-        URL_VARIABLE if places.has_password() => Some(places.database.clone()),
-        _ => std::env::var(name).ok(),
+    let InitArguments { database, queue, endpoint, event, choices } = arguments;
+    let (given, samples) = prompt::samples(event)?;
+    let default = Places::default();
+    let mut places = Places {
+        database: prompt::ask(database, "The database's URL", &default.database)?,
+        queue: prompt::ask(queue, "The queue's name", &default.queue)?,
+        endpoint: prompt::ask(
+            endpoint,
+            "Its endpoint, as the console shows it",
+            &default.endpoint,
+        )?,
+        time_zone: None,
     };
-    // Its mistakes are the answers', not a file's.
-    let config = Config::parse(Path::new(""), &text, variable).map_err(Failure::usage)?;
-    let event = config.queues[0].envelope.read(&body).map_err(|malformed| {
-        Failure::usage(format!("this is no event as hapax knows them: {malformed}"))
-    })?;
+    let config = places.parse(&places.configuration(None))?;
+    let mut settings =
+        proposal::propose(&samples, &choices, &places.queue).map_err(Failure::usage)?;
     let columns = columns(&config);
+    places.time_zone =
+        choices.time_zone.or_else(|| time_zone(&config, columns.is_ok(), &mut settings));
+    if let Some(zone) = places.time_zone {
+        settings.set("time_zone", zone.to_string());
+    }
+    let events = decode(&samples, &mut settings).map_err(Failure::usage)?;
     let known = columns.as_deref().unwrap_or_default();
-    let draft = Draft::new(&event, config.database.url.kind(), known);
-    std::fs::write(file, format!("{text}{}", draft.applier())).map_err(|error| {
+    let drafts = statement::drafts(&events, &settings.ignored, config.database.url.kind(), known);
+    let text = render(&places, &settings, &drafts)?;
+    places.parse(&text)?;
+    std::fs::write(file, text).map_err(|error| {
         Failure::usage(format!("{} cannot be written: {error}", file.display()))
     })?;
     println!("wrote {}", file.display());
@@ -135,24 +176,101 @@ pub fn init(file: &Path, arguments: InitArguments) -> Result<(), Failure> {
             "\nThe database's URL has a password, so it is read from the environment: export {URL_VARIABLE}=…"
         );
     }
-    tell_table(&draft, columns.err());
-    tell_next(file, &places, &given);
+    print_envelope(&settings, &events, places.time_zone.unwrap_or_default());
+    if let Err(reason) = &columns {
+        println!("\nCannot list your tables: {}", reason.lines().next().unwrap_or_default());
+    }
+    drafts.iter().for_each(print_draft);
+    for warning in &settings.warnings {
+        println!("\nwarning: {}", printable(warning));
+    }
+    if !settings.warnings.is_empty() {
+        println!("\nTo change a choice, edit the file, or remove it and run `hapax init` again.");
+    }
+    print_next_steps(file, &places, &given[0]);
     Ok(())
 }
 
-fn tell_table(draft: &Draft<'_>, unknown: Option<String>) {
-    if !draft.left_out.is_empty() {
-        println!("\nThe statement leaves out: {}", draft.left_out.join(", "));
+fn time_zone(config: &Config, is_reachable: bool, settings: &mut Settings) -> Option<Zone> {
+    if !config.database.url.kind().is_server {
+        if settings.has_local_times {
+            settings.warn(
+                "the samples have times without a zone, which are read as UTC. For Beijing time, \
+                 pass --time-zone +08:00.",
+            );
+        }
+        return Some(Zone::UTC);
     }
-    match (&draft.table, unknown) {
-        (Table::Known(name), _) => println!("\nEvents go into your table {name}."),
-        (Table::New(sql), None) => println!(
-            "\nNo table fits the event. This one would; make it, or write the statement for one of yours:\n\n  {sql}"
+    let zone = is_reachable.then(|| server_time_zone(&config.store())).flatten();
+    match zone {
+        // Writing UTC would silence the warning that `check` gives once it reaches the server.
+        None => settings.warn(
+            "the server's time zone is unknown, so UTC applies. Set database.time_zone, or pass \
+             --time-zone.",
         ),
-        (Table::New(sql), Some(reason)) => println!(
-            "\nThe database cannot be asked for a table that fits: {}\n\nThis one would:\n\n  {sql}",
-            reason.lines().next().unwrap_or_default()
+        Some(Zone::UTC) if settings.has_local_times => settings.warn(
+            "the samples have times without a zone, and the server uses UTC. If the producer \
+             writes Beijing time, set envelope.time_zone to \"+08:00\".",
         ),
+        Some(_) => {}
+    }
+    zone
+}
+
+/// Decodes the samples as the service would.
+fn decode(samples: &[Sample], settings: &mut Settings) -> Result<Vec<Event>, String> {
+    let decode_with = |settings: &Settings| event_file::decode(samples, &settings.envelope()?);
+    let decoded = decode_with(settings).or_else(|reason| {
+        // A sample with an empty id part is rightly held, but still shows the payload's fields.
+        let mut lenient = settings.clone();
+        lenient.remove("empty_id_parts");
+        settings.warn(format!("a sample would be held: {reason}"));
+        decode_with(&lenient)
+    })?;
+    if let Some(conflict) = decoded.conflict {
+        settings.warn(conflict);
+    }
+    Ok(decoded.events)
+}
+
+fn render(places: &Places, settings: &Settings, drafts: &[Draft]) -> Result<String, Failure> {
+    let appliers: String = drafts.iter().map(Draft::applier).collect();
+    let keys = settings.to_toml();
+    // Loading the file would replace this by an environment variable or a file's content.
+    if keys.contains("${") || appliers.contains("${") {
+        return Err(Failure::usage(
+            "a type or field name contains `${`; remove it from the samples",
+        ));
+    }
+    let comment = |warning: &String| format!("# Warning: {}\n", printable(warning));
+    let envelope = settings.warnings.iter().map(comment).collect::<String>() + &keys;
+    Ok(places.configuration(Some(&envelope)) + STATEMENT_HELP + &appliers)
+}
+
+fn print_envelope(settings: &Settings, events: &[Event], zone: Zone) {
+    println!("\nEnvelope:\n");
+    settings.to_toml().lines().for_each(|line| println!("  {}", printable(line)));
+    println!("\nEvents in the samples:\n");
+    for Event { id, event_type, occurred_at, .. } in events.iter().take(EVENTS_SHOWN) {
+        let time = occurred_at.map_or("none".into(), |time| zone.local(time).to_rfc3339());
+        println!("  id {id:?}, type {event_type:?}, time {time}");
+    }
+    if events.len() > EVENTS_SHOWN {
+        println!("  and {} more", events.len() - EVENTS_SHOWN);
+    }
+}
+
+fn print_draft(Draft { event_type, table, left_out, .. }: &Draft) {
+    match table {
+        Table::Known(name) => {
+            println!("\nEvents of type {event_type:?} go into your table {name}.")
+        }
+        Table::New(sql) => println!(
+            "\nNo table matches {event_type:?}. Create this one, or edit the statement:\n\n  {sql}"
+        ),
+    }
+    if !left_out.is_empty() {
+        println!("\nThe statement leaves out: {}", left_out.join(", "));
     }
 }
 
@@ -173,16 +291,12 @@ pub fn in_shell(word: &str) -> String {
     }
 }
 
-fn tell_next(file: &Path, places: &Places, event: &str) {
+fn print_next_steps(file: &Path, places: &Places, event: &str) {
     let option = option(file);
     println!("\nThen:\n");
-    let shown = in_shell(event.trim());
+    let shown = in_shell(if event == "-" { "FILE" } else { event.trim() });
     if places.is_emulated() {
-        let sent = if event.trim_start().starts_with('{') {
-            shown.clone()
-        } else {
-            format!("--file {shown}")
-        };
+        let sent = if is_inline(event) { shown.clone() } else { format!("--file {shown}") };
         println!("  hapax try{option} {shown}");
         println!(
             "  hapax dev{option}     # runs it with an emulated queue; then, from another terminal:"
@@ -195,62 +309,6 @@ fn tell_next(file: &Path, places: &Places, event: &str) {
     }
 }
 
-struct Answers {
-    places: Places,
-    /// As it was given, or its text if it came from standard input.
-    event: String,
-    body: String,
-}
-
-/// What was not given as an argument is asked for, where somebody is there.
-fn ask(arguments: InitArguments) -> Result<Answers, Failure> {
-    let is_asked = arguments.event.is_none() && std::io::stdin().is_terminal();
-    let question = "An event as a message's body has it, or a file with it";
-    let (event, body) = loop {
-        let event = answer(arguments.event.clone(), question, "")?;
-        if event.is_empty() {
-            let text = "an event is needed, for the statement that applies it: --event EVENT";
-            return Err(Failure::usage(text));
-        }
-        let read = |body: String| envelope(&body).map(|_| body);
-        match read_event(Some(&event)).and_then(read) {
-            Ok(body) => break (if event == "-" { body.clone() } else { event }, body),
-            Err(Failure { text, .. }) if is_asked => println!("{text}"),
-            Err(failure) => return Err(failure),
-        }
-    };
-    let usual = Places::default();
-    let endpoint = "Its endpoint, as the console shows it";
-    let places = Places {
-        database: answer(arguments.database, "The database's URL", &usual.database)?,
-        queue: answer(arguments.queue, "The queue's name", &usual.queue)?,
-        endpoint: answer(arguments.endpoint, endpoint, &usual.endpoint)?,
-    };
-    Ok(Answers { places, event, body })
-}
-
-fn answer(given: Option<String>, question: &str, usual: &str) -> Result<String, Failure> {
-    if let Some(given) = given {
-        return Ok(given);
-    }
-    if !std::io::stdin().is_terminal() {
-        return Ok(usual.to_owned());
-    }
-    let hint = if usual.is_empty() { String::new() } else { format!(" [{usual}]") };
-    print!("{question}{hint}: ");
-    std::io::stdout().flush().map_err(Failure::running)?;
-    let mut answer = String::new();
-    // A value in JSON may have several lines.
-    while std::io::stdin().read_line(&mut answer).map_err(Failure::running)? > 0 {
-        let read = serde_json::from_str::<IgnoredAny>(&answer);
-        if !answer.trim_start().starts_with('{') || !read.is_err_and(|error| error.is_eof()) {
-            break;
-        }
-    }
-    let answer = answer.trim();
-    Ok(if answer.is_empty() { usual } else { answer }.to_owned())
-}
-
 /// What the tables have, where they can be looked at.
 fn columns(config: &Config) -> Result<Vec<Column>, String> {
     if config.database.url.missing_file().is_some() {
@@ -259,48 +317,4 @@ fn columns(config: &Config) -> Result<Vec<Column>, String> {
     let look = |connection: &mut DbConnection| connection.database().columns();
     let found = config.store().run_alone(look).map_err(|error| error.to_string())?;
     found.map_err(|error| error.to_string())
-}
-
-/// How the body differs from hapax's own envelope: nothing where it does not. Members are known by the names that
-/// producers give them.
-fn envelope(body: &str) -> Result<Option<String>, Failure> {
-    let text = crate::event::Envelope::default().document(body.as_bytes()).unwrap_or(body.into());
-    let json = json::parse(&text)
-        .map_err(|malformed| Failure::usage(format!("the event cannot be read: {malformed}")))?;
-    if json.member("specversion").is_some() {
-        return Ok(Some("{ preset = \"cloudevents\" }".into()));
-    }
-    let id = ["event_id", "eventId", "eventID", "uuid", "message_id", "messageId", "id"];
-    let of_type = ["event_type", "eventType", "type", "event", "action"];
-    let time =
-        ["occurred_at", "occurredAt", "time", "timestamp", "created_at", "createdAt", "created"];
-    let any = |_: &Json<'_>| true;
-    let is_time = |value: &Json<'_>| {
-        value.as_str().is_some_and(|text| chrono::DateTime::parse_from_rfc3339(text).is_ok())
-    };
-    let missing = |what: &str| {
-        Failure::usage(format!(
-            "no member of the event is known to be its {what}; `envelope` in docs/configuration.md says how to name one"
-        ))
-    };
-    let id = pointer(&json, "event_id", &id, any)
-        .ok_or_else(|| missing("id, by which a copy is known"))?;
-    let event_type = pointer(&json, "event_type", &of_type, any).ok_or_else(|| missing("type"))?;
-    let time = pointer(&json, "occurred_at", &time, is_time).flatten();
-    // The whole body, if no part of it is the payload.
-    let payload = pointer(&json, "payload", &["payload", "data", "body", "detail"], any)
-        .unwrap_or_else(|| Some("payload = \"\"".into()));
-    let differing: Vec<String> = [id, event_type, time, payload].into_iter().flatten().collect();
-    Ok((!differing.is_empty()).then(|| format!("{{ {} }}", differing.join(", "))))
-}
-
-/// Where the first of these names stands that has a fitting value; within, nothing if that is where hapax looks anyway.
-fn pointer(
-    json: &Json<'_>,
-    key: &str,
-    names: &[&str],
-    fits: impl Fn(&Json<'_>) -> bool,
-) -> Option<Option<String>> {
-    let name = names.iter().find(|name| json.member(name).is_some_and(&fits))?;
-    Some((*name != key).then(|| format!("{key} = {}", quoted(&format!("/{name}")))))
 }

@@ -1,235 +1,217 @@
-//! A first statement for an event: what its payload has goes into a table that fits.
+//! A first applier for an event type: it inserts the payload's values into a matching table.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet};
 
+use super::fields::normalize;
 use super::quoted as toml;
+use super::settings::key;
+use super::values::{Scalar, ValueType, Values, pointer_to};
 use crate::applier::OF_THE_EVENT;
 use crate::cli::tables::printable;
-use crate::event::json::{Json, Node};
-use crate::event::{Event, below};
+use crate::event::Event;
 use crate::store::{BATCH, Column, Kind};
 
-/// A whole number that is longer may not fit into 64 bits.
-const MAX_WHOLE_DIGITS: usize = 18;
+/// Leaves room for a suffix within PostgreSQL's limit of 63 bytes.
+const MAX_NAME_BYTES: usize = 58;
 /// hapax's own tables, and diesel's.
 const NOT_YOURS: [&str; 5] = ["hapax_", "held_", "outbox_", "processed_event", "__diesel"];
 
-/// Where the events of a type may go.
-pub struct Draft<'a> {
-    event: &'a Event,
+pub struct Draft {
+    pub event_type: String,
     statement: String,
-    /// What the statement needs to know of its parameters, as lines of TOML.
+    /// The lines of `[applier.parameters]`.
     specs: Vec<String>,
-    /// Members that the statement leaves out, safe to be shown.
+    /// Fields that the statement leaves out, safe to print.
     pub left_out: Vec<String>,
-    /// What it writes to.
     pub table: Table,
 }
 
 pub enum Table {
-    /// One that is there, by its name.
+    /// The name of an existing table.
     Known(String),
-    /// The statement that makes it.
+    /// A `CREATE TABLE` statement.
     New(String),
 }
 
-/// A value of the payload.
+/// A payload value with its parameter and column.
 #[derive(Clone)]
-struct Member {
-    tokens: Vec<String>,
-    /// As a statement names it.
+struct Binding {
+    scalar: Scalar,
     parameter: String,
-    /// What has to be said of the parameter.
-    spec: Vec<String>,
+    needs_pointer: bool,
     column: String,
-    sql_type: &'static str,
 }
 
-impl<'a> Draft<'a> {
-    /// The statement inserts into the table that has most of the payload's members, or else into a new one.
-    pub fn new(event: &'a Event, kind: &Kind, columns: &[Column]) -> Self {
-        let (mut members, mut left_out) = (Vec::new(), Vec::new());
-        collect(&event.payload.json(), &[], &mut members, &mut left_out);
-        if members.is_empty() {
-            // There is something to write, whatever the payload is.
-            members.push(Member {
-                tokens: Vec::new(),
-                parameter: "event_id".into(),
-                spec: Vec::new(),
-                column: "event_id".into(),
-                sql_type: "TEXT",
-            });
-        }
-        name(&mut members);
-        let quote = if kind.rules.backticks && kind.is_server { '`' } else { '"' };
-        let quoted = |name: &str| quoted(name, quote);
-        let (name, used, table) = match fitting(columns, &members, &event.event_type) {
-            Some((name, used)) => (quoted(&name), used, Table::Known(name)),
+/// One draft per event type, in order of appearance. `ignored` fields are left out.
+pub fn drafts(events: &[Event], ignored: &[String], kind: &Kind, columns: &[Column]) -> Vec<Draft> {
+    let mut tables = columns.iter().map(|column| column.table_name.to_lowercase()).collect();
+    let mut types = HashSet::new();
+    let draft = |first: &Event| {
+        let events: Vec<_> = events.iter().filter(|e| e.event_type == first.event_type).collect();
+        Draft::new(&events, Values::of(&events, ignored), kind, columns, &mut tables)
+    };
+    events.iter().filter(|event| types.insert(&event.event_type)).map(draft).collect()
+}
+
+impl Draft {
+    fn new(
+        events: &[&Event],
+        values: Values,
+        kind: &Kind,
+        columns: &[Column],
+        tables: &mut HashSet<String>,
+    ) -> Self {
+        let event_type = events[0].event_type.clone();
+        let bindings = bind(values.scalars, events.len());
+        let (name, used, table) = match matching_table(columns, &bindings, &event_type) {
+            Some((name, used)) => (quoted(&name, kind), used, Table::Known(name)),
             None => {
-                let name = quoted(&plain(&event.event_type));
-                let typed =
-                    |member: &Member| format!("{} {}", quoted(&member.column), member.sql_type);
-                let types: Vec<String> = members.iter().map(typed).collect();
-                let sql = format!("CREATE TABLE {name} ({});", types.join(", "));
-                (name, members.clone(), Table::New(sql))
+                let name = quoted(&unused_name(&event_type, tables), kind);
+                let sql = create_table(&name, &bindings, kind);
+                (name, bindings.clone(), Table::New(sql))
             }
         };
-        let is_used = |member: &&Member| used.iter().any(|other| other.tokens == member.tokens);
-        left_out.extend(members.iter().filter(|one| !is_used(one)).map(|one| one.tokens.join(".")));
-        let left_out = left_out.iter().map(|name| printable(name)).collect();
-        let into: Vec<String> = used.iter().map(|member| quoted(&member.column)).collect();
-        let values: Vec<String> =
-            used.iter().map(|member| format!(":{}", member.parameter)).collect();
+        let paths = bindings.iter().map(|binding| &binding.scalar.path);
+        let unused = paths.filter(|path| used.iter().all(|other| other.scalar.path != **path));
+        let show = |path: &Vec<String>| {
+            if path.is_empty() { "the whole payload".into() } else { printable(&path.join(".")) }
+        };
+        let left_out = values.left_out.iter().chain(unused).map(show).collect();
+        let into: Vec<_> = used.iter().map(|binding| quoted(&binding.column, kind)).collect();
+        let values: Vec<_> = used.iter().map(|binding| format!(":{}", binding.parameter)).collect();
         let statement =
             format!("INSERT INTO {name} ({}) VALUES ({})", into.join(", "), values.join(", "));
-        let spec = |member: &Member| {
-            let key = match member.parameter.contains('.') {
-                true => toml(&member.parameter),
-                false => member.parameter.clone(),
-            };
-            format!("{key} = {{ {} }}", member.spec.join(", "))
-        };
-        let specs = used.iter().filter(|member| !member.spec.is_empty()).map(spec).collect();
-        Self { event, statement, specs, left_out, table }
+        let specs = used.iter().filter_map(|binding| binding.spec(events.len())).collect();
+        Self { event_type, statement, specs, left_out, table }
     }
 
-    /// As the configuration has it.
+    /// The `[[applier]]` section.
     pub fn applier(&self) -> String {
-        let Self { event, statement, specs, left_out, .. } = self;
-        let left_out = match left_out.as_slice() {
-            [] => String::new(),
-            names => format!(
-                "# Left out: {}. docs/statements.md says how an array becomes rows.\n",
-                names.join(", ")
-            ),
-        };
-        let specs = match specs.as_slice() {
-            [] => String::new(),
-            specs => format!("\n[applier.parameters]\n{}\n", specs.join("\n")),
-        };
-        format!(
-            "[[applier]]                             # what is done with events of a type\n\
-             event_type = {}\n\
-             # `:name` is the payload's member `name`. A statement may change rows as well, and say how many it has to:\n\
-             # sql = \"UPDATE account SET balance = balance + :amount WHERE id = :account_id\"\n\
-             # rows = 1\n\
-             {left_out}\
-             sql = {}\n{specs}",
-            toml(&event.event_type),
-            toml(statement)
-        )
+        let mut text = format!("\n[[applier]]\nevent_type = {}\n", toml(&self.event_type));
+        if !self.left_out.is_empty() {
+            text += &format!("# Left out: {}. See docs/statements.md.\n", self.left_out.join(", "));
+        }
+        text += &format!("sql = {}\n", toml(&self.statement));
+        if !self.specs.is_empty() {
+            text += &format!("\n[applier.parameters]\n{}\n", self.specs.join("\n"));
+        }
+        text
     }
 }
 
-/// The single values of an object and of those within it; arrays are more than one row, mostly.
-fn collect(
-    json: &Json<'_>,
-    before: &[String],
-    found: &mut Vec<Member>,
-    left_out: &mut Vec<String>,
-) {
-    let Node::Object(members) = &json.node else { return };
-    for (name, value) in members {
-        let tokens = [before, &[name.to_string()]].concat();
-        let (sql_type, spec) = match &value.node {
-            Node::Object(_) => {
-                collect(value, &tokens, found, left_out);
-                continue;
-            }
-            Node::Array(_) => {
-                left_out.push(tokens.join("."));
-                continue;
-            }
-            Node::Bool(_) => ("BOOLEAN", None),
-            Node::Number(text)
-                if text.contains(['.', 'e', 'E']) || text.len() > MAX_WHOLE_DIGITS =>
-            {
-                ("DECIMAL(38, 6)", Some("type = \"decimal\""))
-            }
-            Node::Number(_) => ("BIGINT", None),
-            Node::String(_) => ("TEXT", None),
-            Node::Null => ("TEXT", Some("optional = true")),
-        };
-        found.push(Member {
-            tokens,
-            parameter: String::new(),
-            spec: spec.map(str::to_owned).into_iter().collect(),
-            column: String::new(),
-            sql_type,
-        });
+impl Binding {
+    fn spec(&self, samples: usize) -> Option<String> {
+        let mut parts = Vec::new();
+        if self.needs_pointer {
+            parts.push(format!("pointer = {}", toml(&pointer_to(&self.scalar.path))));
+        }
+        if matches!(self.scalar.value_type, Some(ValueType::Decimal { .. })) {
+            parts.push("type = \"decimal\"".into());
+        }
+        if self.scalar.count < samples {
+            parts.push("optional = true".into());
+        }
+        (!parts.is_empty())
+            .then(|| format!("{} = {{ {} }}", key(&self.parameter), parts.join(", ")))
     }
 }
 
-/// Gives each member a column of its own, and a parameter; a pointer where the parameter's name cannot lead there.
-fn name(members: &mut [Member]) {
-    let mut columns: Vec<String> = Vec::new();
-    let is_name = |name: &String| {
+/// Gives each value a distinct column and parameter. Without values, the event id is stored.
+fn bind(scalars: Vec<Scalar>, samples: usize) -> Vec<Binding> {
+    if scalars.is_empty() {
+        let scalar = Scalar { count: samples, ..Scalar::default() };
+        let (parameter, column) = ("event_id".into(), "event_id".into());
+        return vec![Binding { scalar, parameter, needs_pointer: false, column }];
+    }
+    let is_identifier = |name: &String| {
         name.starts_with(|first: char| first.is_ascii_alphabetic() || first == '_')
-            && name.chars().all(|letter| letter.is_ascii_alphanumeric() || letter == '_')
+            && name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_')
     };
-    let leads = |member: &Member| {
-        let name = member.tokens.join(".");
-        member.tokens.iter().all(is_name) && name != BATCH && !OF_THE_EVENT.contains(&name.as_str())
+    let mut parameters = scalars.iter().map(|one| one.path.join(".").to_lowercase()).collect();
+    let mut columns = HashSet::new();
+    let bind_one = |scalar: Scalar| {
+        let column = unused_name(&scalar.path.join("_"), &mut columns);
+        let mut parameter = scalar.path.join(".");
+        let is_reserved = parameter == BATCH || OF_THE_EVENT.contains(&parameter.as_str());
+        let needs_pointer = is_reserved || !scalar.path.iter().all(is_identifier);
+        if needs_pointer {
+            let ascii: String = column.chars().filter(char::is_ascii).collect();
+            parameter = unused_name(format!("field_{ascii}").trim_matches('_'), &mut parameters);
+        }
+        Binding { scalar, parameter, needs_pointer, column }
     };
-    // Those first that have their names already.
-    let (named, others): (Vec<_>, Vec<_>) = members
-        .iter_mut()
-        .filter(|member| !member.tokens.is_empty())
-        .partition(|member| leads(member));
-    let count = named.len();
-    for (place, member) in named.into_iter().chain(others).enumerate() {
-        let wished = plain(&member.tokens.join("_"));
-        let numbered = (2..).map(|number| format!("{wished}_{number}"));
-        let is_free = |name: &String| !columns.iter().any(|other| other.eq_ignore_ascii_case(name));
-        let column = std::iter::once(wished.clone()).chain(numbered).find(is_free);
-        member.column = column.expect("there are many numbers");
-        columns.push(member.column.clone());
-        member.parameter = match place < count {
-            true => member.tokens.join("."),
-            false => {
-                let pointer =
-                    member.tokens.iter().fold(String::new(), |parent, token| below(&parent, token));
-                member.spec.insert(0, format!("pointer = {}", toml(&pointer)));
-                format!("its_{}", member.column.trim_start_matches('_'))
-            }
-        };
+    scalars.into_iter().map(bind_one).collect()
+}
+
+/// An SQL name that resembles `wanted`. Adds it to `taken`, which holds names in lowercase.
+fn unused_name(wanted: &str, taken: &mut HashSet<String>) -> String {
+    let mut base: String =
+        wanted.chars().map(|c| if c.is_alphanumeric() { c } else { '_' }).collect();
+    while base.len() > MAX_NAME_BYTES {
+        base.pop();
     }
+    let (mut name, mut number) = (base.clone(), 1);
+    while name.is_empty() || !taken.insert(name.to_lowercase()) {
+        number += 1;
+        name = format!("{base}_{number}");
+    }
+    name
 }
 
-/// A name for a table or column.
-fn plain(name: &str) -> String {
-    name.chars().map(|letter| if letter.is_ascii_alphanumeric() { letter } else { '_' }).collect()
+fn quoted(name: &str, kind: &Kind) -> String {
+    let quote = if kind.feature == "mysql" { "`" } else { "\"" };
+    format!("{quote}{}{quote}", name.replace(quote, &quote.repeat(2)))
 }
 
-fn quoted(name: &str, quote: char) -> String {
-    format!("{quote}{name}{quote}")
+fn create_table(name: &str, bindings: &[Binding], kind: &Kind) -> String {
+    let (time, options) = match kind.feature {
+        // MySQL 5.7 defaults to latin1.
+        "mysql" => ("DATETIME(6)", " DEFAULT CHARSET = utf8mb4"),
+        "postgres" => ("TIMESTAMPTZ", ""),
+        _ => ("DATETIME", ""),
+    };
+    let define = |binding: &Binding| {
+        let sql_type = match binding.scalar.value_type {
+            Some(ValueType::Boolean) => "BOOLEAN",
+            Some(ValueType::Integer) => "BIGINT",
+            Some(ValueType::Decimal { scale }) => &format!("DECIMAL(38, {scale})"),
+            Some(ValueType::Time) => time,
+            Some(ValueType::Text) | None => "TEXT",
+        };
+        format!("{} {sql_type}", quoted(&binding.column, kind))
+    };
+    let columns: Vec<_> = bindings.iter().map(define).collect();
+    format!("CREATE TABLE {name} ({}){options};", columns.join(", "))
 }
 
-/// The table with columns for most of the members, if it has them for all, or for some and is named like the event.
-fn fitting(
+/// A table that is named like the event type and has several of the columns, or else one that has
+/// all of them.
+fn matching_table(
     columns: &[Column],
-    members: &[Member],
+    bindings: &[Binding],
     event_type: &str,
-) -> Option<(String, Vec<Member>)> {
-    let mut tables: BTreeMap<&str, Vec<Member>> = BTreeMap::new();
-    for column in columns {
-        let table = column.table_name.as_str();
-        let member = members.iter().find(|member| member.column.eq_ignore_ascii_case(&column.name));
-        if let Some(member) =
-            member.filter(|_| !NOT_YOURS.iter().any(|start| table.starts_with(start)))
+) -> Option<(String, Vec<Binding>)> {
+    let mut tables: BTreeMap<&str, Vec<Binding>> = BTreeMap::new();
+    for Column { table_name, name, .. } in columns {
+        let exact = bindings.iter().find(|binding| binding.column.eq_ignore_ascii_case(name));
+        let similar = || bindings.iter().find(|one| normalize(&one.column) == normalize(name));
+        if let Some(binding) = exact.or_else(similar)
+            && !NOT_YOURS.iter().any(|start| table_name.starts_with(start))
         {
-            let member = Member { column: column.name.clone(), ..member.clone() };
-            tables.entry(table).or_default().push(member);
+            let binding = Binding { column: name.clone(), ..binding.clone() };
+            tables.entry(table_name).or_default().push(binding);
         }
     }
-    let is_named_so = |table: &str| {
-        let mut words = event_type.split(|letter: char| !letter.is_alphanumeric());
-        words.any(|word| word.len() > 2 && table.to_lowercase().contains(&word.to_lowercase()))
+    let shared_words = |table: &str| {
+        let words = event_type.split(|c: char| !c.is_alphanumeric()).filter(|word| word.len() > 2);
+        words.filter(|word| table.to_lowercase().contains(&word.to_lowercase())).count()
     };
-    let fits = |(table, found): &(&str, Vec<Member>)| {
-        found.len() == members.len() || (found.len() > 1 && is_named_so(table))
-    };
-    let (name, found) = tables.into_iter().filter(fits).max_by_key(|(_, found)| found.len())?;
+    let (name, found) = tables
+        .into_iter()
+        .filter(|(table, found)| {
+            found.len() == bindings.len() || (found.len() > 1 && shared_words(table) > 0)
+        })
+        .max_by_key(|(table, found)| (shared_words(table), found.len()))?;
     Some((name.to_owned(), found))
 }
 
@@ -251,7 +233,8 @@ mod tests {
         };
         let columns: Vec<Column> = columns.iter().map(column).collect();
         let kind = KINDS.iter().find(|kind| kind.feature == "sqlite").unwrap();
-        let Draft { statement, table, specs, left_out, .. } = Draft::new(&event, kind, &columns);
+        let Draft { statement, table, specs, left_out, .. } =
+            drafts(&[event], &[], kind, &columns).remove(0);
         let made = match table {
             Table::Known(_) => None,
             Table::New(sql) => Some(sql),
@@ -287,12 +270,12 @@ mod tests {
         let table = r#"CREATE TABLE "order_paid" ("order" BIGINT, "total" DECIMAL(38, 6), "paid" BOOLEAN, "customer_id" BIGINT, "customer_id_2" BIGINT, "a_b" TEXT, "event_id" BIGINT);"#;
         assert_eq!(made.as_deref(), Some(table));
         let expected = "INSERT INTO \"order_paid\" (\"order\", \"total\", \"paid\", \"customer_id\", \"customer_id_2\", \"a_b\", \"event_id\") \
-                        VALUES (:order, :total, :paid, :customer.id, :customer_id, :its_a_b, :its_event_id)";
+                        VALUES (:order, :total, :paid, :customer.id, :customer_id, :field_a_b, :field_event_id)";
         assert_eq!(statement, expected);
         let expected = [
             "total = { type = \"decimal\" }",
-            "its_a_b = { pointer = \"/a b\", optional = true }",
-            "its_event_id = { pointer = \"/event_id\" }",
+            "field_a_b = { pointer = \"/a b\", optional = true }",
+            "field_event_id = { pointer = \"/event_id\" }",
         ];
         assert_eq!(specs, expected);
     }
