@@ -118,7 +118,7 @@ fn a_database_that_is_not_there_yet_is_waited_for() {
 }
 
 #[test]
-fn a_wrong_password_ends_the_start_at_once() {
+fn a_wrong_password_ends_the_start_at_once_on_mysql() {
     let database = Database::new(Kind::Mysql);
     let url = database.url.replace("root@", "nobody:hunter2@");
     let text =
@@ -592,7 +592,7 @@ fn who_looks_does_not_wait_for_who_writes() {
 
 /// On call, one often has a user who may only look.
 #[test]
-fn a_role_that_may_only_read_can_look() {
+fn a_role_that_may_only_read_can_look_on_postgres_and_mysql() {
     for (kind, make) in [
         (
             Kind::Postgres,

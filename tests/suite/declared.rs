@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use crate::common::{
     Cut, Database, Diary, Kind, POINTS_APPLIER, Prepared, Wire, client, config_text, emulator,
-    hapax, parse_config, points, random, run, send_all, store_at, try_config, until_empty,
-    until_settled,
+    hapax, number_series, parse_config, points, random, run, send_all, store_at, try_config,
+    until_empty, until_settled,
 };
 use diesel::{RunQueryDsl, sql_query};
 use hapax::apply::{Application, Candidate, Verdict, apply_batch};
@@ -30,8 +30,18 @@ crate::on_each_database!(
     an_applier_in_rust_may_take_whole_batches,
 );
 
+/// `fields FROM …` with one row per element of a JSON array, for MySQL 5.7, which has no JSON_TABLE.
+fn array_elements(array: &str, fields: &[&str]) -> String {
+    let column = |field| {
+        format!("JSON_UNQUOTE(JSON_EXTRACT({array}, CONCAT('$[', i - 1, '].{field}'))) AS {field}")
+    };
+    let columns = fields.iter().map(column).collect::<Vec<_>>().join(", ");
+    format!("{columns} FROM {} WHERE i <= JSON_LENGTH({array})", number_series(1_000))
+}
+
 /// The accounts' balances by one statement, and a row for each event by another.
-fn applier(kind: Kind) -> String {
+fn applier(database: &Database) -> String {
+    let kind = database.kind;
     let events = match kind {
         Kind::Sqlite => {
             "SELECT value ->> 'event_id' AS event_id, value ->> 'account_id' AS account_id,
@@ -41,6 +51,7 @@ fn applier(kind: Kind) -> String {
             "SELECT * FROM jsonb_to_recordset(:batch)
                  AS e (event_id text, account_id bigint, points bigint)"
         }
+        Kind::Mysql if database.is_mysql_5_7() => &format!("SELECT {}", array_elements(":batch", &["event_id", "account_id", "points"])),
         Kind::Mysql => {
             "SELECT * FROM JSON_TABLE(:batch, '$[*]' COLUMNS (event_id VARCHAR(64) PATH '$.event_id',
                  account_id BIGINT PATH '$.account_id', points BIGINT PATH '$.points')) AS e"
@@ -84,7 +95,7 @@ async fn a_statement_may_take_a_whole_batch(kind: Kind) {
     // Without points: its batches are divided until it is alone.
     bodies.insert(333, points("no-points", 1, 1).replace("points\":1", "p\":1"));
     send_all(&client(&emulator.endpoint()), "orders", &bodies).await;
-    let config = parse_config(&config_text(&database, &emulator.endpoint(), &applier(kind)));
+    let config = parse_config(&config_text(&database, &emulator.endpoint(), &applier(&database)));
     assert_eq!(config.appliers[0].check(&database.store()), [], "the database can read them");
     let service = Prepared::new(config).observe(diary.observer());
     let running = service.start().await.unwrap();
@@ -105,7 +116,9 @@ async fn values_of_every_type_arrive_exactly(kind: Kind) {
         Kind::Sqlite => ("BLOB", "TEXT", "REAL", "TEXT", "TEXT"),
         Kind::Postgres => ("BYTEA", "JSONB", "DOUBLE PRECISION", "TIMESTAMPTZ", "TEXT"),
         // The server's default need not be utf8mb4, and must not show.
-        Kind::Mysql => ("BLOB", "JSON", "DOUBLE", "TIMESTAMP(6)", "TEXT CHARACTER SET utf8mb4"),
+        Kind::Mysql => {
+            ("BLOB", "JSON", "DOUBLE", "TIMESTAMP(6) NULL", "TEXT CHARACTER SET utf8mb4")
+        }
     };
     database.execute(&format!(
         "CREATE TABLE v (big BIGINT, small INTEGER, num NUMERIC(30, 4), real_ {double}, t {text},
@@ -412,6 +425,7 @@ async fn items_of_an_array_become_rows(kind: Kind) {
         Kind::Postgres => {
             "sku, quantity FROM jsonb_to_recordset(:items) AS i (sku text, quantity int)"
         }
+        Kind::Mysql if database.is_mysql_5_7() => &array_elements(":items", &["sku", "quantity"]),
         Kind::Mysql => {
             "sku, quantity FROM JSON_TABLE(:items, '$[*]' COLUMNS (sku VARCHAR(40) PATH '$.sku',
                  quantity INT PATH '$.quantity')) AS i"
@@ -811,6 +825,9 @@ async fn the_events_own_id_and_time_cannot_be_taken_by_its_payload(kind: Kind) {
         }
         Kind::Postgres => {
             "INSERT INTO t SELECT event_id FROM jsonb_to_recordset(:batch) AS e (event_id text)"
+        }
+        Kind::Mysql if database.is_mysql_5_7() => {
+            &format!("INSERT INTO t SELECT {}", array_elements(":batch", &["event_id"]))
         }
         Kind::Mysql => {
             "INSERT INTO t SELECT event_id FROM JSON_TABLE(:batch, '$[*]' COLUMNS (event_id VARCHAR(40) PATH '$.event_id')) AS e"

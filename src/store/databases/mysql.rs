@@ -313,9 +313,12 @@ impl Database for MysqlConnection {
     fn class_of(&mut self, _: &Error) -> ErrorClass {
         _ = self.batch_execute(
             "GET DIAGNOSTICS @hapax_errors = NUMBER;
+             GET DIAGNOSTICS CONDITION 1 @hapax_first_error = MYSQL_ERRNO;
              GET DIAGNOSTICS CONDITION @hapax_errors @hapax_error = MYSQL_ERRNO",
         );
-        diesel::sql_query("SELECT CAST(@hapax_error AS SIGNED) AS number")
+        // After an error in a multi-table UPDATE, 5.7 appends 1105, "Unknown error".
+        let number = "IF(@hapax_error = 1105, @hapax_first_error, @hapax_error)";
+        diesel::sql_query(format!("SELECT CAST({number} AS SIGNED) AS number"))
             .get_result::<Number>(self)
             .map_or(ErrorClass::Lost, |found| class_of_number(found.number))
     }

@@ -3,11 +3,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 
 use diesel::connection::SimpleConnection;
 use diesel::mysql::{Mysql, MysqlConnection};
 use diesel::prelude::*;
-use diesel::query_builder::{AstPass, QueryFragment};
+use diesel::query_builder::{AstPass, QueryFragment, QueryId};
 use diesel::result::QueryResult;
 use diesel::serialize::{IsNull, Output, ToSql};
 use diesel::sql_types::{BigInt, Binary, Bool, Nullable, Numeric, Text};
@@ -102,7 +103,7 @@ impl Scripts for MysqlConnection {
         events: &[Vec<Value<'_>>],
     ) -> QueryResult<Vec<Failure>> {
         if !plan.is_at_server {
-            let failures = run_here(self, script, events)?;
+            let failures = run_here(self, script, plan, events)?;
             // Whoever uses a table keeps it as it is until his transaction ends.
             if failures.is_empty() && !plan.unchanged.is_empty() {
                 let is_unchanged: Number = diesel::sql_query(&plan.unchanged).get_result(self)?;
@@ -123,7 +124,7 @@ impl Scripts for MysqlConnection {
                 // Strict mode makes errors of warnings ("Data truncated"), and no handler sees these.
                 ErrorClass::Never | ErrorClass::Later if events.len() > 1 => {
                     self.batch_execute("ROLLBACK TO SAVEPOINT hapax")?;
-                    match run_here(self, script, events)? {
+                    match run_here(self, script, plan, events)? {
                         failures if failures.is_empty() => Err(error),
                         failures => Ok(failures),
                     }
@@ -152,7 +153,7 @@ impl Scripts for MysqlConnection {
         _: &[String],
         values: &[Value<'_>],
     ) -> QueryResult<Shown> {
-        Ok(Shown { changed: execute(self, script, step, values)?, rows: Vec::new() })
+        Ok(Shown { changed: execute(self, script, step, values, "")?, rows: Vec::new() })
     }
 
     fn bodies(
@@ -182,10 +183,12 @@ fn execute(
     script: &Script,
     step: &Step,
     values: &[Value<'_>],
+    tag: &str,
 ) -> QueryResult<usize> {
     let statement = &step.statement;
     if statement.verb() == Verb::Change && !statement.returns_rows() {
-        return statement.bind(|name| &values[script.place(name)]).execute(connection);
+        let bound = statement.bind(|name| &values[script.place(name)]);
+        return Tagged { bound, tag }.execute(connection);
     }
     let sql = statement.sql(|name| literal(&values[script.place(name)]));
     connection.batch_execute(&sql).map(|()| 0)
@@ -211,11 +214,14 @@ fn literal(value: &Value<'_>) -> String {
 fn run_here(
     connection: &mut MysqlConnection,
     script: &Script,
+    plan: &Plan,
     events: &[Vec<Value<'_>>],
 ) -> QueryResult<Vec<Failure>> {
+    let column_types = BuildHasherDefault::<DefaultHasher>::new().hash_one(&plan.unchanged);
+    let tag = format!("/* {column_types:x} */ ");
     for (event, values) in events.iter().enumerate() {
         for step in &script.steps {
-            let ran = execute(connection, script, step, values);
+            let ran = execute(connection, script, step, values, &tag);
             if let Some((class, reason)) = step.judge(connection, ran)? {
                 return Ok(vec![Failure { event, class, reason }]);
             }
@@ -399,6 +405,30 @@ fn push_json(out: &mut String, value: &Value<'_>) {
 /// As a literal; the session's mode is such that a backslash escapes.
 fn quoted(text: &str) -> String {
     format!("'{}'", text.replace('\\', "\\\\").replace('\'', "''"))
+}
+
+/// A statement preceded by a comment that identifies the column types it was planned for.
+///
+/// MySQL 8.0 keeps a prepared statement's parameter types after ALTER TABLE, and would store '0012'
+/// as '12' in a column that used to be numeric. diesel caches statements by their text, so a new
+/// comment makes every pooled connection prepare the statement again.
+struct Tagged<'a> {
+    bound: Bound<'a>,
+    tag: &'a str,
+}
+
+impl QueryId for Tagged<'_> {
+    type QueryId = ();
+    const HAS_STATIC_QUERY_ID: bool = false;
+}
+
+impl RunQueryDsl<MysqlConnection> for Tagged<'_> {}
+
+impl QueryFragment<Mysql> for Tagged<'_> {
+    fn walk_ast<'b>(&'b self, mut out: AstPass<'_, 'b, Mysql>) -> QueryResult<()> {
+        out.push_sql(self.tag);
+        self.bound.walk_ast(out)
+    }
 }
 
 impl QueryFragment<Mysql> for Bound<'_> {
