@@ -8,13 +8,13 @@ use hapax::config::Config;
 
 use crate::common::{Database, Kind, Process, block_on, clean, eventually, free_port, hapax, run};
 
-const PAGES: [(&str, &str); 5] = [
-    ("README.md", "README.zh-CN.md"),
-    ("docs/codes.md", "docs/codes.zh-CN.md"),
-    ("docs/held-messages.md", "docs/held-messages.zh-CN.md"),
-    ("docs/how-to.md", "docs/how-to.zh-CN.md"),
-    ("docs/tutorial.md", "docs/tutorial.zh-CN.md"),
-];
+/// The English and Chinese names of all translated pages.
+fn translated_pages() -> Vec<(String, String)> {
+    let folder = std::fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("docs")).unwrap();
+    let names = folder.map(|file| format!("docs/{}", file.unwrap().file_name().display()));
+    let chinese = names.filter(|name| name.contains(".zh-CN")).chain(["README.zh-CN.md".into()]);
+    chinese.map(|name| (name.replace(".zh-CN", ""), name)).collect()
+}
 
 fn read(name: &str) -> String {
     std::fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join(name)).unwrap()
@@ -37,8 +37,8 @@ fn code(block: &str) -> String {
 /// out here that there is another.
 #[test]
 fn pages_in_two_languages_say_the_same() {
-    for (english, chinese) in PAGES {
-        let (one, other) = (read(english), read(chinese));
+    for (english, chinese) in translated_pages() {
+        let (one, other) = (read(&english), read(&chinese));
         let codes = |page: &str| blocks(page).into_iter().map(code).collect::<Vec<_>>();
         assert_eq!(codes(&one), codes(&other), "{english} and {chinese}");
         let headings = |page: &str| page.lines().filter(|line| line.starts_with("## ")).count();
@@ -65,7 +65,7 @@ fn completed(part: &str) -> String {
             text.push_str(&format!("\n{table}\n{usual}\n"));
         }
     }
-    format!("consumer = \"service\"\n{text}")
+    if text.starts_with("consumer =") { text } else { format!("consumer = \"service\"\n{text}") }
 }
 
 #[test]
