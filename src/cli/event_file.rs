@@ -6,7 +6,7 @@ use std::path::Path;
 
 use super::Failure;
 use super::tables::printable;
-use crate::event::{Content, Envelope, Event, Part};
+use crate::event::{Content, Envelope, Event, Malformed, Part};
 use crate::input::{Message, Messages};
 
 /// Limits for the commands that keep all messages in memory.
@@ -22,6 +22,16 @@ pub struct Sample {
 }
 
 impl Sample {
+    /// The error message for a body that cannot be decoded.
+    pub fn explain(&self, error: &Malformed) -> String {
+        let hint = match self.body.trim_ascii_start() {
+            [b'#', ..] | [b'/', b'/' | b'*', ..] => " (remove the comment)",
+            [b'`', b'`', b'`', ..] => " (remove the Markdown fence)",
+            _ => "",
+        };
+        format!("{}: {error}{hint}", self.origin)
+    }
+
     pub fn inline(body: &str) -> Self {
         Self { origin: "the argument".into(), body: body.into(), warning: None }
     }
@@ -102,6 +112,8 @@ pub struct Decoded {
     pub events: Vec<Event>,
     /// For each event, the index of its message.
     pub messages: Vec<usize>,
+    /// For each event, its file, line and element.
+    pub origins: Vec<String>,
     /// A note for each duplicate, ignored event and empty batch.
     pub skipped: Vec<String>,
     /// The first event that has an earlier one's id and other content.
@@ -112,9 +124,10 @@ pub struct Decoded {
 /// a message id of its own, as it would in a queue.
 pub fn decode(samples: &[Sample], envelope: &Envelope) -> Result<Decoded, String> {
     let (mut decoded, mut seen, mut bytes) = (Decoded::default(), HashMap::new(), 0);
-    for (index, Sample { origin, body, .. }) in samples.iter().enumerate() {
+    for (index, sample) in samples.iter().enumerate() {
+        let Sample { origin, body, .. } = sample;
         let parts = envelope.decode(body, &format!("message-{}", index + 1));
-        let parts = parts.map_err(|error| format!("{origin}: {error}"))?;
+        let parts = parts.map_err(|error| sample.explain(&error))?;
         if parts.is_empty() {
             decoded.skipped.push(format!("{origin}: the array of events is empty"));
         }
@@ -142,6 +155,7 @@ pub fn decode(samples: &[Sample], envelope: &Envelope) -> Result<Decoded, String
                     }
                     None => {
                         bytes += event.payload.as_str().len();
+                        decoded.origins.push(origin.clone());
                         seen.insert(event.id.clone(), (origin, event.digest));
                         decoded.events.push(event);
                         decoded.messages.push(index);

@@ -45,13 +45,19 @@ pub fn try_event(service: &Service, file: &Path, arguments: &TryArguments) -> Re
     let config = super::load(file)?;
     let store = config.store();
     let by_hand = service.by_hand(&config, store.clone()).map_err(Failure::usage)?;
-    let Decoded { events, skipped, conflict, .. } = match arguments.held {
+    let Decoded { events, origins, skipped, conflict, .. } = match arguments.held {
         Some(id) => Decoded { events: vec![held(file, &by_hand, id)?], ..Decoded::default() },
         None => given(service, arguments, &config)?,
     };
     if let Some(conflict) = conflict {
         return Err(Failure::usage(conflict));
     }
+    let locate = |index: usize, failure: Failure| match origins.get(index) {
+        Some(origin) if origins.len() > 1 => {
+            Failure { text: format!("{origin}: {}", failure.text), ..failure }
+        }
+        _ => failure,
+    };
     let mut appliers = HashMap::new();
     for event in &events {
         if !appliers.contains_key(&event.event_type) {
@@ -63,12 +69,12 @@ pub fn try_event(service: &Service, file: &Path, arguments: &TryArguments) -> Re
         appliers[&events[number].event_type].try_on(tx, &context)
     });
     let tried = tried.map_err(Failure::running)?;
-    for ((event, known), tried) in events.iter().zip(known).zip(tried) {
+    for (index, ((event, known), tried)) in events.iter().zip(known).zip(tried).enumerate() {
         println!("event {:?} of type {:?}", event.id, event.event_type);
         if let Some(known) = known {
             println!("{known}; if it were new:");
         }
-        tried.print()?;
+        tried.print().map_err(|failure| locate(index, failure))?;
         println!("{}; nothing was changed", known.unwrap_or("it would be applied"));
     }
     skipped.iter().for_each(|note| println!("{note}; it would change nothing"));

@@ -153,7 +153,16 @@ fn try_and_drill_read_a_file_of_several_messages() {
     let (code, output, errors) = project.run("drill --events events --schema schema");
     assert!(code == 0 && output.contains("applied once: 2"), "{output}{errors}");
 
-    for (second, expected) in [("{}".into(), "is missing"), (points("a", 1, 6), "conflict")] {
+    let incomplete = points("b", 1, 5).replace("account_id", "other");
+    project.write("events", format!("{}\n{incomplete}", points("a", 1, 5)));
+    let (code, _, errors) = project.run("try events");
+    assert!(code == 1 && errors.contains("events: line 2: "), "{errors}");
+
+    for (second, expected) in [
+        ("{}".into(), "is missing"),
+        ("// note".into(), "remove the comment"),
+        (points("a", 1, 6), "conflict"),
+    ] {
         project.write("events", format!("{}\n\n{second}", points("a", 1, 5)));
         for command in ["try events", "drill --events events --schema schema"] {
             let (code, _, errors) = project.run(command);

@@ -2,10 +2,6 @@
 
 use std::process::Command;
 
-use diesel::dsl::sql;
-use diesel::prelude::*;
-use diesel::sql_types::BigInt;
-
 use crate::common::{Database, Kind, Process, eventually, hapax, run};
 
 crate::on_each_database!(samples_are_applied, the_time_zone_comes_from_the_server);
@@ -104,9 +100,10 @@ async fn the_time_zone_comes_from_the_server(kind: Kind) {
             "Asia/Shanghai".to_owned()
         }
         Kind::Mysql => {
-            let mut session = diesel::MysqlConnection::establish(&database.url).unwrap();
-            let offset = sql::<BigInt>("SELECT TIMESTAMPDIFF(SECOND, UTC_TIMESTAMP(), NOW())");
-            let seconds: i64 = offset.get_result(&mut session).unwrap();
+            let seconds = database.number(
+                "SELECT TIMESTAMPDIFF(SECOND, NOW(),
+                     CONVERT_TZ(NOW(), '+00:00', @@global.time_zone))",
+            );
             hapax::event::Zone::east(seconds as i32).unwrap().to_string()
         }
         Kind::Sqlite => "UTC".to_owned(),

@@ -85,7 +85,7 @@ fn drill_own(
     };
     let (samples, schema) = (event_file::read_all(events)?, schema.map(read).transpose()?);
     let queues = config.queues_for(&service.registry(config).map_err(Failure::running)?);
-    let Decoded { events, mut messages, skipped, conflict } =
+    let Decoded { events, mut messages, skipped, conflict, .. } =
         event_file::decode(&samples, &queues[0].envelope).map_err(Failure::running)?;
     if let Some(conflict) = conflict {
         return Err(Failure::running(conflict));

@@ -101,10 +101,10 @@ fn is_plausible_form(text: &str) -> bool {
 fn documents(samples: &[Sample], settings: &Settings) -> Result<Vec<String>, String> {
     let envelope = settings.envelope()?;
     let mut bytes = 0;
-    let read = |Sample { origin, body, .. }: &Sample| {
-        let text = envelope.document(body).map_err(|error| format!("{origin}: {error}"))?;
+    let read = |sample: &Sample| {
+        let text = envelope.document(&sample.body).map_err(|error| sample.explain(&error))?;
         bytes += text.len();
-        check_limits(origin, samples.len(), bytes)?;
+        check_limits(&sample.origin, samples.len(), bytes)?;
         Ok(text.into_owned())
     };
     samples.iter().map(read).collect()

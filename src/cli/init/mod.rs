@@ -263,7 +263,7 @@ fn print_envelope(settings: &Settings, events: &[Event], zone: Zone) {
 fn print_draft(Draft { event_type, table, left_out, .. }: &Draft) {
     match table {
         Table::Known(name) => {
-            println!("\nEvents of type {event_type:?} go into your table {name}.")
+            println!("\nEvents of type {event_type:?} go into your table {name}.");
         }
         Table::New(sql) => println!(
             "\nNo table matches {event_type:?}. Create this one, or edit the statement:\n\n  {sql}"
