@@ -57,7 +57,7 @@ impl Config {
     /// Everything that is wrong with it, with file, line and key.
     pub fn load(file: impl AsRef<Path>) -> Result<Self, ConfigError> {
         let file = file.as_ref();
-        let text = std::fs::read_to_string(file).map_err(|error| {
+        let text = crate::input::read_text(file).map_err(|error| {
             let reason = format!("it cannot be read: {error}; name another file with --config, or let `hapax dev` write one");
             ConfigError::of_file(file, reason)
         })?;
@@ -215,7 +215,7 @@ fn fill_in(document: &mut Document<'_>, variable: &impl Fn(&str) -> Option<Strin
                 break;
             };
             let found = match name.strip_prefix("file:") {
-                Some(path) => std::fs::read_to_string(path)
+                Some(path) => crate::input::read_text(path)
                     .inspect(|text| files.push((path.into(), hash_of(text.as_bytes()))))
                     .map_err(|error| format!("the file {path} cannot be read: {error}")),
                 None => variable(name).ok_or_else(|| {

@@ -27,11 +27,33 @@ impl Charset {
     ///
     /// A relay may have converted the body to UTF-8, and UTF-8 Chinese often decodes as GBK without
     /// an error. Valid UTF-8 alone proves nothing, since 茅台 in GBK is valid UTF-8 too; valid UTF-8
-    /// that contains a Chinese character or an emoji is taken as UTF-8.
-    pub(super) fn of(bytes: &[u8], configured: Option<Self>) -> Self {
+    /// that contains a Chinese character or an emoji is taken as UTF-8, unless the configured
+    /// charset gives a plausible text as well.
+    pub(super) fn of(bytes: &[u8], configured: Option<Self>) -> Result<Self, Malformed> {
+        let Some(configured) = configured.filter(|charset| charset.0 != UTF_8) else {
+            return Ok(Self(UTF_8));
+        };
         let is_evidence = |c| matches!(c, '\u{4e00}'..='\u{9fff}' | '\u{1f300}'..='\u{1faff}');
-        let is_utf8 = || str::from_utf8(bytes).is_ok_and(|text| text.contains(is_evidence));
-        configured.filter(|_| !is_utf8()).unwrap_or(Self(UTF_8))
+        if !str::from_utf8(bytes).is_ok_and(|text| text.contains(is_evidence)) {
+            return Ok(configured);
+        }
+        // Both bytes of a common character (GB 2312) are above 0xA0.
+        let is_common = |run: &[u8]| run.len().is_multiple_of(2) && run.iter().all(|byte| *byte > 0xa0);
+        if bytes.split(u8::is_ascii).all(is_common) && configured.decode(bytes).is_ok() {
+            return Err(Malformed(format!(
+                "the body is plausible text in both UTF-8 and {} (envelope.charset); send it again \
+                 as UTF-8 with a byte order mark",
+                configured.0.name()
+            )));
+        }
+        Ok(Self(UTF_8))
+    }
+
+    /// The charset that a body names for itself. UTF-16 is ignored: .NET declares it for any
+    /// string, and a label that is readable as ASCII is not in UTF-16.
+    pub(super) fn declared(label: &[u8]) -> Option<Self> {
+        let charset = Self(Encoding::for_label_no_replacement(label)?);
+        charset.is_ascii_compatible().then_some(charset)
     }
 
     /// Whether ASCII text has the same bytes in this charset.
@@ -54,7 +76,7 @@ impl Charset {
 pub fn decode(body: &[u8], configured: Option<Charset>) -> Result<Cow<'_, str>, Malformed> {
     match Encoding::for_bom(body) {
         Some((encoding, length)) => Charset(encoding).decode(&body[length..]),
-        None => Charset::of(body, configured).decode(body),
+        None => Charset::of(body, configured)?.decode(body),
     }
 }
 

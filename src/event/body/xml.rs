@@ -17,13 +17,11 @@ use crate::event::json::MAX_DEPTH;
 /// Each level of XML can become two levels of JSON: an array and an object.
 const MAX_XML_DEPTH: usize = MAX_DEPTH / 2;
 
-/// The charset in the XML declaration. UTF-16 is ignored: .NET declares it for any string, and a
-/// declaration that is readable as ASCII is not in UTF-16.
+/// The charset in the XML declaration.
 pub fn declared_charset(body: &[u8]) -> Option<Charset> {
     let start = body.utf8_chunks().next()?.valid().trim_start();
     let Event::Decl(declaration) = Reader::from_str(start).read_event().ok()? else { return None };
-    let charset = Charset::try_from(declaration.encoding()?.ok()?.into_owned()).ok()?;
-    charset.is_ascii_compatible().then_some(charset)
+    Charset::declared(declaration.encoding()?.ok()?.as_bytes())
 }
 
 pub fn to_json(text: &str) -> Result<String, Malformed> {

@@ -142,6 +142,8 @@ fn charsets_are_decoded_exactly_or_reported() {
         assert_eq!(document("format = 'xml'", gbk(&xml)), json);
     }
     assert_eq!(document("format = 'form', charset = 'gbk'", "a=%C2%CC+%2B"), r#"{"a":"绿 +"}"#);
+    assert!(document("format = 'form'", "charset=GBK&a=%C3%A9%CC%A8").contains("茅台"));
+    assert!(document("charset = 'gbk'", gbk(r#"["璐版本"]"#)).contains("both UTF-8 and GBK"));
     assert!(document("format = 'form'", "a=%C2%CC").contains("envelope.charset"));
     assert!(document("", gbk(r#"{"a":"绿茶"}"#)).contains("not valid UTF-8"));
     assert!(document("charset = 'gbk'", b"{\"a\":\"\xff\"}").contains("not valid GBK"));
