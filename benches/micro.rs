@@ -79,7 +79,7 @@ fn emulator(criterion: &mut Criterion) {
     const BACKLOG: usize = 100_000;
     let mut queue = Queue::new(Attributes::default());
     for n in 0..BACKLOG {
-        queue.send(0, format!("Msg-{n}"), body(200), 0).unwrap();
+        queue.send(0, format!("Msg-{n}"), body(200).into(), 0).unwrap();
     }
     let mut group = criterion.benchmark_group("emulator");
     group.throughput(Throughput::Elements(MAX_BATCH_MESSAGES as u64));
@@ -87,7 +87,7 @@ fn emulator(criterion: &mut Criterion) {
         let bodies = || (0..MAX_BATCH_MESSAGES).map(|n| (format!("Msg-{n}"), body(200))).collect();
         let pass = |messages: Vec<(String, String)>| {
             for (id, body) in messages {
-                queue.send(1, id, body, 0).unwrap();
+                queue.send(1, id, body.into(), 0).unwrap();
             }
             for received in queue.receive(1, MAX_BATCH_MESSAGES) {
                 queue.delete(1, &received.receipt_handle).unwrap();

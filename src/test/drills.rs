@@ -1,6 +1,6 @@
 //! The ways in which an event can come to its effect. All of them have to end in the same rows.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet};
 use std::panic::resume_unwind;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -71,6 +71,9 @@ impl<'a> Drills<'a> {
                 );
             }
         }
+        // The drills add their own duplicates, and expect each given event to be new.
+        let mut seen = HashSet::new();
+        events.retain(|event| seen.insert((event.id.clone(), event.digest)));
         let (expected, ignored) = (State::default(), Columns::new());
         Ok(Self { config, service, schema, events, expected, ignored, notes: Vec::new() })
     }

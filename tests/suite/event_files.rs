@@ -195,6 +195,7 @@ fn endless_input_hits_a_stated_limit() {
     for arguments in [
         "send",
         "send --file /dev/zero",
+        "check --config /dev/zero",
         "try",
         "try /dev/zero",
         "init --config new.toml --event /dev/zero",

@@ -38,7 +38,8 @@ impl Charset {
             return Ok(configured);
         }
         // Both bytes of a common character (GB 2312) are above 0xA0.
-        let is_common = |run: &[u8]| run.len().is_multiple_of(2) && run.iter().all(|byte| *byte > 0xa0);
+        let is_common =
+            |run: &[u8]| run.len().is_multiple_of(2) && run.iter().all(|byte| *byte > 0xa0);
         if bytes.split(u8::is_ascii).all(is_common) && configured.decode(bytes).is_ok() {
             return Err(Malformed(format!(
                 "the body is plausible text in both UTF-8 and {} (envelope.charset); send it again \
