@@ -70,6 +70,8 @@ pub mod outbox;
 mod service;
 mod signals;
 #[doc(hidden)]
+pub mod sql;
+#[doc(hidden)]
 pub mod store;
 pub mod test;
 mod urlencoded;

@@ -1,0 +1,195 @@
+//! Where values go: name resolution, and the path from an operand to the result of an expression.
+
+use sqlparser::ast::{Expr, ObjectName, TableFactor, TableWithJoins};
+
+use super::tree::{self, Shape};
+
+/// A table or procedure as the statement names it.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct Table {
+    /// The schema, if the name is qualified.
+    pub schema: Option<String>,
+    /// The name, without quotes and in its original case.
+    pub name: String,
+}
+
+impl Table {
+    pub(super) fn new(name: &ObjectName) -> Self {
+        let mut parts = tree::parts(name);
+        let name = parts.pop().unwrap_or_default();
+        Self { schema: parts.pop(), name }
+    }
+}
+
+/// What determines the type of a value.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Destination {
+    /// The column of this name in the first of the tables that has one.
+    Named(Vec<Table>, String),
+    /// The column at this index from 0, in an INSERT without a column list.
+    Position(Table, usize),
+    /// A function or cast that reads the value as a time.
+    TimeFunction,
+    /// The argument of a procedure at this index from 0.
+    Argument(Table, usize),
+    /// Arithmetic or a numeric comparison, with no column to take the type from.
+    Number,
+    /// The input of a JSON function or operator.
+    JsonDocument,
+}
+
+/// What happens to a value before it reaches its destination.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Role {
+    /// Nothing, except that COALESCE, CASE and the like may choose it, or an interval shift it.
+    Value,
+    /// It is added, subtracted or negated, or compared with a sum.
+    Term,
+    /// It is part of a product or quotient, or the argument of ABS or a rounding function. What is
+    /// rounded has [`Destination::Number`].
+    Factor,
+    /// It passes through a string function, or is a LIKE pattern.
+    Concatenated,
+}
+
+/// One occurrence of a parameter.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Use {
+    /// Where the value goes.
+    pub destination: Destination,
+    /// How it gets there.
+    pub role: Role,
+    /// Whether it is inserted, assigned or passed to a procedure, as opposed to compared.
+    pub is_stored: bool,
+    /// Whether it is compared by order, as with `<` or BETWEEN.
+    pub is_range: bool,
+    /// Whether the statement may replace the value first, as with NULLIF or CASE.
+    pub is_conditional: bool,
+}
+
+/// The visible tables under their aliases, innermost query first.
+#[derive(Clone, Default)]
+pub struct Scope(pub Vec<(String, Table)>);
+
+impl Scope {
+    /// The scope of a query inside this one.
+    pub fn enter<'a>(&self, from: impl IntoIterator<Item = &'a TableWithJoins>) -> Self {
+        let mut inner = Self::default();
+        from.into_iter().for_each(|tables| inner.add_joined(tables));
+        inner.0.extend_from_slice(&self.0);
+        inner
+    }
+
+    fn add_joined(&mut self, tables: &TableWithJoins) {
+        self.add(&tables.relation);
+        tables.joins.iter().for_each(|join| self.add(&join.relation));
+    }
+
+    pub fn add(&mut self, factor: &TableFactor) {
+        match factor {
+            TableFactor::Table { name, alias, args: None, .. } => {
+                let table = Table::new(name);
+                let alias = alias.as_ref().map_or(&table.name, |alias| &alias.name.value);
+                self.0.push((alias.clone(), table));
+            }
+            TableFactor::NestedJoin { table_with_joins, .. } => self.add_joined(table_with_joins),
+            _ => {}
+        }
+    }
+
+    pub fn column(&self, name: &[String]) -> Option<Destination> {
+        let (column, qualifiers) = name.split_last()?;
+        let mut tables = Vec::new();
+        for (alias, table) in &self.0 {
+            let is_candidate = qualifiers.last().is_none_or(|it| it.eq_ignore_ascii_case(alias));
+            if is_candidate && !tables.contains(table) {
+                tables.push(table.clone());
+            }
+        }
+        (!tables.is_empty()).then(|| Destination::Named(tables, column.clone()))
+    }
+}
+
+#[derive(Clone)]
+pub enum Source {
+    Parameter(usize),
+    Column(Destination),
+    /// A literal, operator or function that yields a number.
+    Number,
+}
+
+/// Something that reaches the result of an expression.
+#[derive(Clone)]
+pub struct Operand {
+    pub source: Source,
+    pub role: Role,
+    pub is_conditional: bool,
+}
+
+/// The operands of `expr`, whose own result has `role`.
+pub fn operands(expr: &Expr, role: Role, scope: &Scope) -> Vec<Operand> {
+    let mut found = Vec::new();
+    collect(expr, (role, false), scope, &mut found);
+    found
+}
+
+fn collect(expr: &Expr, path: (Role, bool), scope: &Scope, found: &mut Vec<Operand>) {
+    let (role, is_conditional) = path;
+    let operand = |source| Operand { source, role, is_conditional };
+    let (inputs, step, is_choice) = match tree::shape(expr) {
+        Shape::Parameter(index) => return found.push(operand(Source::Parameter(index))),
+        Shape::Number => return found.push(operand(Source::Number)),
+        Shape::Column(name) => {
+            return found.extend(scope.column(&name).map(Source::Column).map(operand));
+        }
+        Shape::Subquery(query) => {
+            for (row, from) in tree::rows(query) {
+                if let [only] = row[..] {
+                    collect(only, path, &scope.enter(from), found);
+                }
+            }
+            return;
+        }
+        Shape::Same(inner) => (vec![inner], Role::Value, false),
+        Shape::Sum(terms) => (terms, Role::Term, false),
+        Shape::Product(factors) => (factors, Role::Factor, false),
+        Shape::Choice(branches) => (branches.iter().map(|it| it.1).collect(), Role::Value, true),
+        Shape::Call(name, arguments) => {
+            let at = |indexes: &[usize]| {
+                indexes.iter().filter_map(|index| arguments.get(*index).copied()).collect()
+            };
+            match name.as_str() {
+                "coalesce" | "ifnull" | "nvl" | "greatest" | "least" | "max" | "min" | "values"
+                | "value" => (arguments, Role::Value, false),
+                "nullif" => (at(&[0]), Role::Value, true),
+                "abs" => (arguments, Role::Factor, false),
+                "concat" | "concat_ws" => (arguments, Role::Concatenated, false),
+                "replace" | "regexp_replace" | "lpad" | "rpad" => {
+                    (at(&[0, 2]), Role::Concatenated, false)
+                }
+                "trim" | "ltrim" | "rtrim" | "btrim" | "lower" | "upper" | "lcase" | "ucase"
+                | "left" | "right" | "substr" | "mid" | "substring_index" | "split_part"
+                | "reverse" | "repeat" | "initcap" => (at(&[0]), Role::Concatenated, false),
+                "sum" | "count" | "avg" | "total" | "length" | "char_length" => {
+                    return found.push(operand(Source::Number));
+                }
+                name if tree::is_rounding(name) => return found.push(operand(Source::Number)),
+                _ => return,
+            }
+        }
+        Shape::Cast(..) | Shape::Other => return,
+    };
+    if matches!(step, Role::Term | Role::Factor) {
+        found.push(operand(Source::Number));
+    }
+    let role = match (role, step) {
+        (Role::Value, other) | (other, Role::Value) => other,
+        _ if role == step => role,
+        // A conversion between text and number hides the destination's type.
+        (Role::Concatenated, _) | (_, Role::Concatenated) => return,
+        _ => Role::Factor,
+    };
+    for input in inputs {
+        collect(input, (role, is_conditional || is_choice), scope, found);
+    }
+}
