@@ -258,7 +258,7 @@ impl Service {
             return Err(ConfigError::new(config.places, problems).into());
         }
         let registry = self.full_registry(&config)?;
-        for note in config.notes.iter().chain(&config.envelope_warnings(&registry)) {
+        for note in config.warnings().iter().chain(&config.envelope_warnings(&registry)) {
             tracing::warn!("{}", config.places.tell(note));
         }
         let Self { observer, migrations, .. } = self;

@@ -1,5 +1,7 @@
 //! Who may look, and who may act.
 
+use std::net::IpAddr;
+use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use actix_web::HttpRequest;
@@ -10,17 +12,14 @@ use prometheus_client::metrics::counter::Counter;
 use secrecy::{ExposeSecret, SecretString};
 use sha2::Sha256;
 use subtle::ConstantTimeEq;
-use tokio::sync::Semaphore;
 
+use super::throttle::Throttle;
 use crate::config::Admin;
 
 /// How long a person stays logged in.
 const SESSION: Duration = Duration::from_secs(12 * 3_600);
 /// A wrong token is answered after this time.
 const PENALTY: Duration = Duration::from_secs(1);
-/// Wrong tokens that are answered at the same time; others are refused without a look, so nobody tries more than
-/// these a second.
-const MAX_PENALTIES: usize = 10;
 /// The cookie's name.
 const SESSION_NAME: &str = "hapax_session";
 
@@ -50,7 +49,7 @@ pub enum Denial {
     Unknown,
     /// His token is wrong.
     Wrong,
-    /// Too many were wrong just now.
+    /// This address sent too many wrong tokens.
     TooMany,
 }
 
@@ -59,7 +58,7 @@ pub struct Access {
     reader: Option<SecretString>,
     operator: Option<SecretString>,
     key: [u8; 32],
-    penalties: Semaphore,
+    throttle: Mutex<Throttle>,
     wrong: Counter,
 }
 
@@ -67,13 +66,7 @@ impl Access {
     /// `wrong` counts wrong tokens.
     pub fn new(config: &Admin, wrong: Counter) -> Self {
         let (reader, operator) = (config.token.clone(), config.operator_token.clone());
-        Self {
-            reader,
-            operator,
-            key: rand::random(),
-            penalties: Semaphore::new(MAX_PENALTIES),
-            wrong,
-        }
+        Self { reader, operator, key: rand::random(), throttle: Mutex::default(), wrong }
     }
 
     /// Whether anybody can act at all.
@@ -94,7 +87,7 @@ impl Access {
         let token = token.map(|(_, token)| token.trim());
         let visitor = |role| Visitor { role, name: None, form_token: None };
         let found = match token.filter(|token| !token.is_empty()) {
-            Some(token) => self.role(token).await.map(visitor),
+            Some(token) => self.role(token, peer(request)).await.map(visitor),
             None => session_of(request)
                 .and_then(|value| self.open_session(value, now()))
                 .ok_or(Denial::Unknown),
@@ -107,21 +100,34 @@ impl Access {
     }
 
     /// Whose token this is. A wrong one costs time.
-    pub async fn role(&self, token: &str) -> Result<Role, Denial> {
+    pub async fn role(&self, token: &str, peer: Option<IpAddr>) -> Result<Role, Denial> {
+        if self.reader.is_none() && self.operator.is_none() {
+            return Err(Denial::Wrong);
+        }
+        let result = self.verify(token, peer);
+        if result == Err(Denial::Wrong) {
+            self.wrong.inc();
+            tokio::time::sleep(PENALTY).await;
+        }
+        result
+    }
+
+    fn verify(&self, token: &str, peer: Option<IpAddr>) -> Result<Role, Denial> {
         let is = |secret: &Option<SecretString>| {
             let secret = secret.as_ref().map_or("", ExposeSecret::expose_secret);
             // An empty one is none.
             !secret.is_empty() && is_equal(token, secret)
         };
-        // Free again also when whoever asked has gone meanwhile.
-        let Ok(_penalty) = self.penalties.try_acquire() else { return Err(Denial::TooMany) };
+        let mut throttle = self.throttle.lock().unwrap_or_else(PoisonError::into_inner);
+        // Accepting a correct token from a blocked address would let it guess without limit.
+        if throttle.is_blocked(peer) {
+            return Err(Denial::TooMany);
+        }
         match (is(&self.operator), is(&self.reader)) {
             (true, _) => Ok(Role::Operator),
             (_, true) => Ok(Role::Reader),
-            _ if self.reader.is_none() && self.operator.is_none() => Err(Denial::Wrong),
             _ => {
-                self.wrong.inc();
-                tokio::time::sleep(PENALTY).await;
+                throttle.record_failure(peer);
                 Err(Denial::Wrong)
             }
         }
@@ -191,6 +197,11 @@ pub fn is_named_safely(request: &HttpRequest) -> bool {
     host == "localhost" || bare.parse::<std::net::IpAddr>().is_ok()
 }
 
+/// The client's address. Forwarding headers are ignored, because any client can set them.
+pub fn peer(request: &HttpRequest) -> Option<IpAddr> {
+    request.peer_addr().map(|address| address.ip())
+}
+
 fn session_of(request: &HttpRequest) -> Option<&str> {
     let cookies = request.headers().get(COOKIE)?.to_str().ok()?;
     let mut cookies = cookies.split(';').filter_map(|cookie| cookie.trim().split_once('='));
@@ -230,18 +241,15 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn whoever_goes_before_his_answer_locks_nobody_out() {
-        let access = access();
-        for _ in 0..2 * MAX_PENALTIES {
-            let wrong = tokio::time::timeout(PENALTY / 2, access.role("guessed"));
-            assert!(wrong.await.is_err(), "it has no answer yet");
+    async fn a_blocked_address_recovers_and_does_not_affect_others() {
+        let (access, peer) = (access(), Some(IpAddr::from([127, 0, 0, 1])));
+        for _ in 0..crate::admin::throttle::MAX_FAILURES {
+            assert_eq!(access.verify("guessed", peer), Err(Denial::Wrong));
         }
-        assert_eq!(access.role("do").await, Ok(Role::Operator));
-        let wrong = (0..MAX_PENALTIES).map(|_| access.role("guessed"));
-        let (all, late) =
-            tokio::join!(futures_util::future::join_all(wrong), async { access.role("do").await });
-        assert!(all.iter().all(|answer| *answer == Err(Denial::Wrong)));
-        assert_eq!(late, Err(Denial::TooMany), "nobody tries more than these a second");
+        assert_eq!(access.verify("do", peer), Err(Denial::TooMany));
+        assert_eq!(access.verify("do", Some(IpAddr::from([127, 0, 0, 2]))), Ok(Role::Operator));
+        tokio::time::sleep(PENALTY).await;
+        assert_eq!(access.verify("do", peer), Ok(Role::Operator));
     }
 
     #[test]

@@ -8,11 +8,11 @@ use std::time::{Duration, Instant};
 use actix_web::dev::ServerHandle;
 use actix_web::http::header::{ALLOW, CONTENT_TYPE, WWW_AUTHENTICATE};
 use actix_web::{App, HttpRequest, HttpResponse, HttpResponseBuilder, HttpServer, web};
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::access::{Access, Denial, Role, is_named_safely};
 use super::history::{History, INTERVAL};
-use super::{Metrics, page};
+use super::{Metrics, escape, page};
 use crate::actors::{ActorState, ActorStatus, Board, Eye};
 use crate::by_hand::ByHand;
 use crate::config::{Admin, Config};
@@ -241,8 +241,12 @@ async fn body(payload: web::Payload, limit: usize) -> Result<web::Bytes, HttpRes
     }
 }
 
-fn text(mut response: HttpResponseBuilder, text: impl Into<String>) -> HttpResponse {
-    response.content_type("text/plain; charset=utf-8").body(text.into())
+fn text(mut response: HttpResponseBuilder, text: impl AsRef<str>) -> HttpResponse {
+    response.content_type("text/plain; charset=utf-8").body(escape::lines(text.as_ref()))
+}
+
+pub(super) fn json_response(mut response: HttpResponseBuilder, value: &Value) -> HttpResponse {
+    response.content_type("application/json").body(escape::lines(&value.to_string()))
 }
 
 async fn metrics(shared: &Shared) -> HttpResponse {
@@ -293,7 +297,7 @@ async fn status(shared: &Shared) -> HttpResponse {
     let scene = shared.scene();
     let troubles = troubles(&scene).await;
     let Scene::Running(insight) = &*scene else {
-        return HttpResponse::Ok().json(json!({ "troubles": troubles }));
+        return json_response(HttpResponse::Ok(), &json!({ "troubles": troubles }));
     };
     let (connections, idle) = insight.eye.connections();
     let view = insight.eye.look().await;
@@ -302,11 +306,14 @@ async fn status(shared: &Shared) -> HttpResponse {
         let types = insight.event_types.iter().zip(view.status.types);
         types.filter(|(_, seen)| seen.is_closed).map(|(name, _)| name).collect::<Vec<_>>()
     });
-    HttpResponse::Ok().json(json!({
-        "actors": insight.board.statuses(),
-        "messages_in_memory": memory,
-        "closed_event_types": closed,
-        "pool": { "connections": connections, "idle": idle },
-        "troubles": troubles,
-    }))
+    json_response(
+        HttpResponse::Ok(),
+        &json!({
+            "actors": insight.board.statuses(),
+            "messages_in_memory": memory,
+            "closed_event_types": closed,
+            "pool": { "connections": connections, "idle": idle },
+            "troubles": troubles,
+        }),
+    )
 }

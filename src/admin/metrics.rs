@@ -2,9 +2,11 @@
 //! counters (the encoder adds it), labels of few values.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::fmt::{self, Write};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use prometheus_client::encoding::text::encode;
+use prometheus_client::encoding::{EncodeLabelValue, LabelValueEncoder};
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
@@ -13,12 +15,29 @@ use prometheus_client::registry::{Metric, Registry, Unit};
 
 use chrono::Utc;
 
+use super::escape;
 use super::history::Counted;
 use crate::actors::{ActorState, ActorStatus, Observation, View};
 use crate::store::{HeldCause, HoldReason};
 
+/// A label value. prometheus-client writes strings without escaping them.
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+struct Label(String);
+
+impl Label {
+    fn new(value: &str) -> Self {
+        Self(value.to_owned())
+    }
+}
+
+impl EncodeLabelValue for Label {
+    fn encode(&self, encoder: &mut LabelValueEncoder<'_>) -> fmt::Result {
+        encoder.write_str(&escape::label(&self.0))
+    }
+}
+
 /// Names and values.
-type Labels<const N: usize> = [(&'static str, String); N];
+type Labels<const N: usize> = [(&'static str, Label); N];
 type Counters<const N: usize = 1> = Family<Labels<N>, Counter>;
 type Gauges = Family<Labels<1>, Gauge>;
 type Histograms = Family<Labels<1>, Histogram>;
@@ -92,13 +111,13 @@ metrics! {
 impl Metrics {
     /// Tells the age at which a queue drops a message.
     pub fn set_age_limit(&self, queue: &str, seconds: u32) {
-        let of = [("queue", queue.to_owned())];
+        let of = [("queue", Label::new(queue))];
         self.oldest_age_limit.get_or_create(&of).set(seconds.into());
     }
 
     /// What was counted of a queue.
     pub fn counted(&self, queue: &str) -> Counted {
-        let of = [("queue", queue.to_owned())];
+        let of = [("queue", Label::new(queue))];
         let count = |counters: &Counters| counters.get(&of).map_or(0, |found| found.get());
         Counted {
             received: count(&self.deliveries),
@@ -121,7 +140,7 @@ impl Metrics {
     /// A function that counts an empty split message of a queue.
     pub fn empty_message_counter(&self) -> impl Fn(&str) + use<> {
         let counters = self.empty_messages.clone();
-        move |queue| _ = counters.get_or_create(&[("queue", queue.to_owned())]).inc()
+        move |queue| _ = counters.get_or_create(&[("queue", Label::new(queue))]).inc()
     }
 
     /// What counts wrong tokens.
@@ -131,13 +150,13 @@ impl Metrics {
 
     /// How many events of a type were applied.
     pub fn applied(&self, event_type: &str) -> u64 {
-        let of = [("event_type", event_type.to_owned()), ("outcome", "applied".to_owned())];
+        let of = [("event_type", Label::new(event_type)), ("outcome", Label::new("applied"))];
         self.outcomes.get(&of).map_or(0, |found| found.get())
     }
 
     /// Counts what happened.
     pub fn observe(&self, observation: &Observation<'_>) {
-        let of = |queue: &str| [("queue", queue.to_owned())];
+        let of = |queue: &str| [("queue", Label::new(queue))];
         match observation {
             Observation::Polled { queue, received, oldest_age } => {
                 self.polls.get_or_create(&of(queue)).inc();
@@ -153,12 +172,12 @@ impl Metrics {
                 _ = self.failed_polls.get_or_create(&of(queue)).inc();
             }
             Observation::Committed { event_type, events, took } => {
-                let of = [("event_type", (*event_type).to_owned())];
+                let of = [("event_type", Label::new(event_type))];
                 self.batch_events.get_or_create(&of).observe(*events as f64);
                 self.commit_seconds.get_or_create(&of).observe(took.as_secs_f64());
             }
             Observation::Applied { event_type, waited, from_table, .. } => {
-                let of = [("event_type", (*event_type).to_owned())];
+                let of = [("event_type", Label::new(event_type))];
                 if *from_table {
                     self.from_table.get_or_create(&of).inc();
                 }
@@ -168,11 +187,11 @@ impl Metrics {
             Observation::Duplicate { event_type, .. } => self.count(event_type, "duplicate"),
             Observation::Failed { event_type, .. } => self.count(event_type, "failed"),
             Observation::Held { queue, reason, .. } => {
-                let of = [("queue", (*queue).to_owned()), ("reason", reason.as_str().to_owned())];
+                let of = [("queue", Label::new(queue)), ("reason", Label::new(reason.as_str()))];
                 self.held.get_or_create(&of).inc();
             }
             Observation::HeldAgain { queue, reason, .. } => {
-                let of = [("queue", (*queue).to_owned()), ("reason", reason.as_str().to_owned())];
+                let of = [("queue", Label::new(queue)), ("reason", Label::new(reason.as_str()))];
                 self.held_again.get_or_create(&of).inc();
             }
             Observation::Deleted { queue, .. } => {
@@ -185,23 +204,23 @@ impl Metrics {
                 _ = self.failed_deletes.get_or_create(&of(queue)).inc();
             }
             Observation::Sent { target, waited, .. } => {
-                let of = [("target", (*target).to_owned())];
+                let of = [("target", Label::new(target))];
                 self.send_seconds.get_or_create(&of).observe(waited.as_secs_f64());
                 self.refusals().remove(*target);
             }
             Observation::NotSent { target, reason, .. } => {
                 self.refusals().insert((*target).to_owned(), (*reason).to_owned());
-                let of = [("target", (*target).to_owned())];
+                let of = [("target", Label::new(target))];
                 self.failed_sends.get_or_create(&of).inc();
             }
             Observation::OutboxCounted { target, waiting, dead } => {
-                let of = [("target", (*target).to_owned())];
+                let of = [("target", Label::new(target))];
                 self.outbox_waiting.get_or_create(&of).set(*waiting as i64);
                 self.outbox_dead.get_or_create(&of).set(*dead as i64);
             }
             Observation::HeldCounted { causes } => self.set_held(causes),
             Observation::Purged { event_type, horizon, claims } => {
-                let of = [("event_type", (*event_type).to_owned())];
+                let of = [("event_type", Label::new(event_type))];
                 self.purged_claims.get_or_create(&of).inc_by(*claims as u64);
                 self.horizon_seconds.get_or_create(&of).set(horizon.and_utc().timestamp());
             }
@@ -212,7 +231,7 @@ impl Metrics {
     fn set_held(&self, causes: &[HeldCause]) {
         let now = Utc::now().naive_utc();
         for reason in HoldReason::ALL {
-            let of = [("reason", reason.as_str().to_owned())];
+            let of = [("reason", Label::new(reason.as_str()))];
             let found = || causes.iter().filter(|cause| cause.reason == reason.as_str());
             self.held_now.get_or_create(&of).set(found().map(|cause| cause.messages).sum());
             let age = found().map(|cause| (now - cause.first_held_at).num_seconds()).max();
@@ -222,7 +241,7 @@ impl Metrics {
     }
 
     fn count(&self, event_type: &str, outcome: &'static str) {
-        let of = [("event_type", event_type.to_owned()), ("outcome", outcome.to_owned())];
+        let of = [("event_type", Label::new(event_type)), ("outcome", Label::new(outcome))];
         self.outcomes.get_or_create(&of).inc();
     }
 
@@ -232,7 +251,7 @@ impl Metrics {
         told.extend(troubles.keys().cloned());
         for part in told.iter() {
             let does_not_work = i64::from(troubles.contains_key(part));
-            self.troubles.get_or_create(&[("part", part.clone())]).set(does_not_work);
+            self.troubles.get_or_create(&[("part", Label::new(part))]).set(does_not_work);
         }
     }
 
@@ -247,14 +266,14 @@ impl Metrics {
         if let Some(View { status, .. }) = view {
             self.in_memory.set(status.memory as i64);
             for (event_type, seen) in event_types.iter().zip(&status.types) {
-                let of = [("event_type", event_type.clone())];
+                let of = [("event_type", Label::new(event_type))];
                 self.waiting.get_or_create(&of).set(seen.waiting as i64);
                 self.closed.get_or_create(&of).set(i64::from(seen.is_closed));
                 self.frozen.get_or_create(&of).set(seen.frozen as i64);
             }
         }
         for ActorStatus { name, state, restarts, .. } in actors {
-            let of = [("actor", name.clone())];
+            let of = [("actor", Label::new(name))];
             let counter = self.restarts.get_or_create(&of);
             counter.inc_by(restarts.saturating_sub(counter.get()));
             let running = i64::from(*state == ActorState::Running);

@@ -1,10 +1,12 @@
 //! The service as seen from outside: metrics, health, status, and the page for whoever is on call.
 
 mod access;
+pub mod escape;
 mod history;
 mod http;
 mod metrics;
 mod page;
+mod throttle;
 mod traces;
 
 pub use http::{AdminServer, Insight, Seen, Window};

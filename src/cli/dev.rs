@@ -58,7 +58,7 @@ async fn serve(service: Service, config: Config, option: &str) -> Result<(), Fai
         config.queues.iter().map(|queue| format!("{} at {}", queue.name, queue.endpoint)).collect();
     let service = service.observe(Arc::new(|observation| {
         if let Some(text) = describe(observation) {
-            println!("{text}");
+            println!("{}", super::tables::printable(&text));
         }
     }));
     let running = service.start(config).map_err(Failure::running)?;

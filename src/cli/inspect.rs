@@ -77,7 +77,7 @@ pub fn again_told(deed: &Deed) -> String {
 
 fn print(id: &str, record: &EventRecord) {
     let EventRecord { claim, held, decisions, again } = record;
-    let state = state(record);
+    let (id, state) = (printable(id), state(record));
     match claim {
         None => println!("{id}: {state}"),
         Some(StoredClaim { claim, event_type, message_id, processed_at, occurred_at, .. }) => {

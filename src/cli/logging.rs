@@ -1,15 +1,18 @@
 //! Structured logs on standard error, written by a thread of their own: where they cannot be written, or only
 //! slowly, the service goes on, and lines are left out.
 
-use std::io::IsTerminal;
+use std::io::{IsTerminal, Write};
 
-use tracing_appender::non_blocking::WorkerGuard;
+use tracing_appender::non_blocking::{NonBlocking, WorkerGuard};
+use tracing_subscriber::field::RecordFields;
 use tracing_subscriber::filter::Targets;
+use tracing_subscriber::fmt::format::{DefaultFields, FormatFields, Writer};
 use tracing_subscriber::layer::{Layer, SubscriberExt};
 use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{Registry, reload};
 
 use super::{Failure, end_if_unwritable};
+use crate::admin::escape;
 use crate::config::{Log, LogFormat};
 
 /// The process's log.
@@ -29,11 +32,12 @@ pub fn set_up(config: &Log) -> Result<Logging, Failure> {
         LogFormat::Human => true,
         LogFormat::Json => false,
     };
-    let layer =
-        tracing_subscriber::fmt::layer().with_writer(writer).with_ansi(terminal).with_target(false);
-    let layer = match is_human {
-        true => layer.with_filter(filter).boxed(),
-        false => layer.json().flatten_event(true).with_filter(filter).boxed(),
+    let layer = tracing_subscriber::fmt::layer().with_ansi(terminal).with_target(false);
+    let layer = if is_human {
+        layer.fmt_fields(EscapedFields).with_writer(writer).with_filter(filter).boxed()
+    } else {
+        let layer = layer.with_writer(move || EscapedJson(writer.clone()));
+        layer.json().flatten_event(true).with_filter(filter).boxed()
     };
     // Fails only where logging was set up before, which then stays.
     _ = tracing_subscriber::registry().with(layer).try_init();
@@ -49,6 +53,35 @@ impl Logging {
     pub fn change(&self, config: &Log) {
         // Without a filter that can be changed, logging was set up by somebody else.
         _ = filter(config).map(|filter| self.filter.reload(filter));
+    }
+}
+
+/// Keeps a human-readable record on one line. Escaping the whole line would remove its colours.
+struct EscapedFields;
+
+impl<'w> FormatFields<'w> for EscapedFields {
+    fn format_fields<R: RecordFields>(
+        &self,
+        mut writer: Writer<'w>,
+        fields: R,
+    ) -> std::fmt::Result {
+        let mut text = String::new();
+        DefaultFields::new().format_fields(Writer::new(&mut text), fields)?;
+        writer.write_str(&escape::line(&text))
+    }
+}
+
+/// Escapes the controls that JSON allows in strings. Each write is one complete record.
+struct EscapedJson(NonBlocking);
+
+impl Write for EscapedJson {
+    fn write(&mut self, record: &[u8]) -> std::io::Result<usize> {
+        self.0.write_all(escape::lines(&String::from_utf8_lossy(record)).as_bytes())?;
+        Ok(record.len())
+    }
+
+    fn flush(&mut self) -> std::io::Result<()> {
+        self.0.flush()
     }
 }
 

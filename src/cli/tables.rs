@@ -7,6 +7,7 @@ use diesel::result::QueryResult;
 use serde_json::Value;
 
 use super::{Failure, load};
+pub use crate::admin::escape::{line as printable, lines as printable_lines};
 use crate::config::Config;
 use crate::store::{
     DbConnection, Store, TablesState, TransactionError, newer_tables, tables_state,
@@ -105,21 +106,6 @@ pub struct ShowArguments {
     /// One JSON object
     #[arg(long)]
     pub json: bool,
-}
-
-/// Text from outside, safe for a terminal: control characters could move its cursor or colour it.
-pub fn printable(text: &str) -> String {
-    text.chars().map(|c| if c.is_control() { '\u{fffd}' } else { c }).collect()
-}
-
-/// The same for a text of several lines.
-pub fn printable_lines(text: &str) -> String {
-    text.split_inclusive(['\n', '\t'])
-        .map(|part| match part.strip_suffix(['\n', '\t']) {
-            Some(line) => printable(line) + &part[line.len()..],
-            None => printable(part),
-        })
-        .collect()
 }
 
 /// Rows below their heads.

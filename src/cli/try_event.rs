@@ -248,7 +248,7 @@ impl Tried {
     fn print(&self) -> Result<(), Failure> {
         match self {
             Self::Declared(Ok(trial)) => print(trial),
-            Self::Declared(Err(reason)) => Err(Failure::running(reason)),
+            Self::Declared(Err(reason)) => Err(Failure::running(printable(reason))),
             Self::Function(statements, failure) => {
                 statements.iter().for_each(|sql| println!("  {sql}"));
                 let text = |reason| {
@@ -256,7 +256,9 @@ impl Tried {
                         "{reason}: it would be rolled back, and tried again or held; nothing was changed"
                     )
                 };
-                failure.as_ref().map_or(Ok(()), |reason| Err(Failure::running(text(reason))))
+                failure
+                    .as_ref()
+                    .map_or(Ok(()), |reason| Err(Failure::running(text(printable(reason)))))
             }
         }
     }
@@ -279,7 +281,7 @@ fn print(trial: &Trial) -> Result<(), Failure> {
                 }
             }
             Err((class, reason)) => {
-                let said = said(index + 1, reason);
+                let said = said(index + 1, &printable(reason));
                 return Err(Failure::running(format!("{said}{}", outcome(*class))));
             }
         }

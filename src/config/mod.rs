@@ -28,6 +28,8 @@ pub use document::{ConfigError, Places, Problem};
 pub use read::hash_of;
 
 const DAY: Duration = Duration::from_secs(86_400);
+/// Shorter admin tokens get a warning.
+const MIN_TOKEN_CHARS: usize = 16;
 
 /// The whole configuration.
 #[derive(Debug, Clone)]
@@ -171,6 +173,29 @@ pub struct Admin {
     pub token: Option<SecretString>,
     /// Whoever has it may also decide about held messages, pause and resume; nobody may without it.
     pub operator_token: Option<SecretString>,
+}
+
+impl Admin {
+    fn warnings(&self) -> Vec<Problem> {
+        let [reader, operator] = [&self.token, &self.operator_token]
+            .map(|token| token.as_ref().map_or("", ExposeSecret::expose_secret));
+        let mut warnings = Vec::new();
+        for (key, token) in [("admin.token", reader), ("admin.operator_token", operator)] {
+            if (1..MIN_TOKEN_CHARS).contains(&token.chars().count()) {
+                let reason = format!(
+                    "the token is shorter than {MIN_TOKEN_CHARS} characters and may be guessed; \
+                     generate one with `openssl rand -hex 16`"
+                );
+                warnings.push(Problem::new(key, reason));
+            }
+        }
+        if !reader.is_empty() && reader == operator {
+            let reason = "the token equals admin.token, so every reader can discard messages and \
+                          pause queues; use two different tokens";
+            warnings.push(Problem::new("admin.operator_token", reason));
+        }
+        warnings
+    }
 }
 
 /// How actors are watched.
@@ -401,6 +426,11 @@ impl Config {
     /// A queue by its name.
     pub fn queue(&self, name: &str) -> Option<&Queue> {
         self.queues.iter().find(|queue| queue.name == name)
+    }
+
+    /// The notes from reading the file, and warnings about weak admin tokens.
+    pub(crate) fn warnings(&self) -> Vec<Problem> {
+        self.notes.iter().cloned().chain(self.admin.iter().flat_map(Admin::warnings)).collect()
     }
 
     /// What does not fit together. Empty: it can be used.

@@ -199,3 +199,77 @@ fn a_postgres_that_falls_silent_is_noticed() {
 fn a_mysql_that_falls_silent_is_noticed() {
     block_on(a_database_that_falls_silent_is_noticed_and_used_again(Kind::Mysql));
 }
+
+/// Runs the binary with these `[admin]` keys, and returns it with its admin URL.
+async fn serve(database: &Database, endpoint: &str, keys: &str) -> (common::Process, String) {
+    let config = config_text(database, endpoint, &format!("{ADMIN}{keys}\n{POINTS_APPLIER}"));
+    std::fs::write(database.folder.path().join("hapax.toml"), config).unwrap();
+    let mut command = common::hapax();
+    command.current_dir(database.folder.path()).arg("run");
+    let service = common::Process::start(command);
+    service.until_says("serving the page").await;
+    let log = service.output();
+    let line = log.lines().find(|line| line.contains("serving the page")).unwrap();
+    let line: serde_json::Value = serde_json::from_str(line).unwrap();
+    (service, format!("http://{}", line["address"].as_str().unwrap()))
+}
+
+#[test]
+fn weak_tokens_get_a_warning() {
+    block_on(async {
+        let (database, emulator) =
+            (Database::new(Kind::Sqlite).with_accounts(1), emulator(&["orders"]));
+        let (long, other) = ("0123456789abcdef", "fedcba9876543210");
+        for (reader, operator, expected) in [
+            (long, long, [true, false]),
+            (long, "hunter2", [false, true]),
+            ("hunter2", long, [false, true]),
+            (long, other, [false, false]),
+        ] {
+            let keys = format!("token = {reader:?}\noperator_token = {operator:?}");
+            let (service, _) = serve(&database, &emulator.endpoint(), &keys).await;
+            let (code, checked, errors) =
+                common::run(common::hapax().current_dir(database.folder.path()).arg("check"));
+            assert_eq!(code, 0, "{errors}");
+            for output in [service.output(), checked] {
+                let found = ["equals admin.token", "shorter than 16"].map(|s| output.contains(s));
+                assert_eq!(found, expected, "{output}");
+                assert!(!output.contains(reader) && !output.contains(operator), "{output}");
+            }
+        }
+    });
+}
+
+#[test]
+fn wrong_tokens_do_not_lock_out_another_address() {
+    use futures_util::stream::{FuturesUnordered, StreamExt};
+
+    block_on(async {
+        let (database, emulator) =
+            (Database::new(Kind::Sqlite).with_accounts(1), emulator(&["orders"]));
+        let (_service, url) = serve(&database, &emulator.endpoint(), "token = 'right'").await;
+        let [first, second] = [1, 2].map(|host| {
+            let source = std::net::IpAddr::from([127, 0, 0, host]);
+            reqwest::Client::builder().local_address(source).build().unwrap()
+        });
+        let url = format!("{url}/status");
+        let mut wrong: FuturesUnordered<_> =
+            (0..40).map(|_| first.get(&url).bearer_auth("wrong").send()).collect();
+        while wrong.next().await.expect("the limit is reached").unwrap().status() != 429 {}
+        assert_eq!(second.get(&url).bearer_auth("right").send().await.unwrap().status(), 200);
+    });
+}
+
+#[test]
+fn the_advice_for_an_unknown_type_covers_messages_already_held() {
+    block_on(async {
+        let (database, emulator) =
+            (Database::new(Kind::Sqlite).with_accounts(1), emulator(&["orders"]));
+        let (_service, url) = serve(&database, &emulator.endpoint(), "").await;
+        let body = points("a", 1, 1).replace("points.awarded", "other");
+        send_all(&client(&emulator.endpoint()), "orders", &[body]).await;
+        until_empty(&emulator, "orders").await;
+        let page = reqwest::get(format!("{url}/held/1")).await.unwrap().text().await.unwrap();
+        assert!(page.contains("discard the messages already held"), "{page}");
+    });
+}

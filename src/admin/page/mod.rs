@@ -25,8 +25,9 @@ use chrono::Utc;
 use maud::{Markup, html};
 use serde_json::{Value, json};
 
-use super::access::{Access, Denial, Role, Visitor};
-use super::http::{Insight, Scene, Shared, troubles};
+use super::access::{Access, Denial, Role, Visitor, peer};
+use super::escape;
+use super::http::{Insight, Scene, Shared, json_response, troubles};
 use crate::by_hand::{Beside, event_json, unsent};
 use crate::store::{
     DbConnection, HeldBrief, HeldCause, HeldFilter, OutboxFilter, OutboxMessage, Person,
@@ -85,10 +86,10 @@ impl Answer {
             response.insert_header((WWW_AUTHENTICATE, "Bearer"));
         }
         if is_for_script {
-            return response.json(&self.json);
+            return json_response(response, &self.json);
         }
         let html = page(guest, self.part, &self.title, self.is_live, &self.html);
-        response.content_type("text/html; charset=utf-8").body(html.into_string())
+        response.content_type("text/html; charset=utf-8").body(escape::html(&html.into_string()))
     }
 }
 
@@ -128,11 +129,13 @@ pub async fn serve(
         now: Utc::now().naive_utc(),
     };
     if request.path() == "/login" && is_post {
-        return log_in(&guest, access, &form).await;
+        return log_in(request, &guest, access, &form).await;
     }
     let scene = shared.scene();
     let answer = match &visitor {
-        _ if form.has_nul() => Answer::error(StatusCode::BAD_REQUEST, "a text with NUL is none"),
+        _ if form.has_nul() => {
+            Answer::error(StatusCode::BAD_REQUEST, "parameters must not contain NUL")
+        }
         Err(denial) => denied(texts, *denial, &Entry::new("", guest.address)),
         Ok(_) if request.path() == "/login" => {
             let entry = Entry::new("", form.get("to").unwrap_or_default());
@@ -204,10 +207,15 @@ impl Entry {
     }
 }
 
-async fn log_in(guest: &Guest<'_>, access: &Access, form: &Fields) -> HttpResponse {
+async fn log_in(
+    request: &HttpRequest,
+    guest: &Guest<'_>,
+    access: &Access,
+    form: &Fields,
+) -> HttpResponse {
     let field = |name| form.get(name).unwrap_or_default();
     let entry = Entry::new(field("name"), field("to"));
-    let denial = match access.role(field("token")).await {
+    let denial = match access.role(field("token"), peer(request)).await {
         Ok(role) if !entry.name.is_empty() => {
             return go_to(&entry.to, &access.begin_session(role, &entry.name));
         }
@@ -474,7 +482,7 @@ fn export(scene: Arc<Scene>, cause: Option<i64>) -> HttpResponse {
         let Some(last) = messages.last() else { return Ok(None) };
         filter.after_id = Some(last.id);
         let lines: String = messages.iter().map(|one| format!("{}\n", one.export())).collect();
-        Ok::<_, std::io::Error>(Some((web::Bytes::from(lines), (scene, filter))))
+        Ok::<_, std::io::Error>(Some((web::Bytes::from(escape::lines(&lines)), (scene, filter))))
     });
     HttpResponse::Ok().content_type("application/jsonl").streaming(lines)
 }

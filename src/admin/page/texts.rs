@@ -318,7 +318,8 @@ texts! {
     failing_todo: "Tried again by itself, with longer and longer pauses. When the cause is mended you need not wait: try all again.",
         "系统会以逐渐延长的间隔自动重试。原因排除后可立即全部重试，无需等待。";
     unknown_type: "No applier for its type", "没有对应的处理逻辑";
-    unknown_type_todo: "Declare an applier for the type, or list it in ignored_event_types.", "请为该类型声明 applier，或将其加入 ignored_event_types。";
+    unknown_type_todo: "Declare an applier for the type, or add it to ignored_event_types and discard the messages already held.",
+        "请为该类型声明 applier；或将其加入 ignored_event_types，并丢弃这里已有的消息。";
     type_closed: "Its type is closed", "该类型暂停处理";
     type_closed_todo: "The last events of its type failed. They follow by themselves when it works again.",
         "该类型最近的事件都失败了，恢复后会自动继续。";
