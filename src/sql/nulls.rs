@@ -117,7 +117,8 @@ impl<'a> Finder<'a> {
             let own = condition.map(|it| self.not_null_if(it, true)).unwrap_or_default();
             causes.extend(self.causes(result).into_iter().filter(|cause| {
                 let name = &self.names[cause.index];
-                !own.contains(name) && !handled.contains(name)
+                // A branch that only returns a parameter may be taken just when it is present.
+                cause.is_calculated && !own.contains(name) && !handled.contains(name)
             }));
             handled.extend(condition.map(|it| self.not_null_if(it, false)).unwrap_or_default());
         }

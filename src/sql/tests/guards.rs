@@ -79,6 +79,7 @@ fn null_arithmetic() {
         ("INSERT INTO a (c, b) VALUES (1, :x) ON DUPLICATE KEY UPDATE b = b + VALUES(b)", true),
         ("INSERT INTO a (c, b) VALUES (1, :x) unknown syntax b = b + VALUES(b)", true),
         ("UPDATE a SET b = b + coalesce(:x, 0)", false),
+        ("UPDATE a SET b = b + CASE WHEN :kind = 1 THEN :x ELSE 0 END", false),
         ("UPDATE a SET b = coalesce(b + :x, b)", false),
         ("UPDATE a SET b = b + coalesce(:x * 2, 0)", false),
         ("UPDATE a SET b = CASE WHEN :x IS NULL THEN b ELSE b + :x END", false),
