@@ -65,6 +65,7 @@ pub mod event;
 mod failpoint;
 mod http;
 mod input;
+mod mysql_lint;
 #[doc(hidden)]
 pub mod outbox;
 mod service;

@@ -10,6 +10,7 @@ use crate::applier::DeclaredApplierError;
 use crate::cmq::{Client, CmqError, CredentialProvider, CredentialSource, ErrorClass};
 use crate::config::{Config, Problem, Queue};
 use crate::event::Event;
+use crate::mysql_lint;
 use crate::outbox::Carrier;
 use crate::service::{
     Retaining, Service, check_retention, forgotten_queues, forgotten_targets, id_changes,
@@ -40,6 +41,7 @@ pub fn check(service: &Service, file: &Path) -> Result<(), Failure> {
         }
         check_settings(&config, &store, &mut found);
         check_appliers(service, &config, &store, &mut found);
+        found.notes.extend(mysql_lint::warnings(&store, &config));
         check_forgetting(service, &config, &store, &mut found);
         found.notes.extend(id_changes(&store, &config));
     }

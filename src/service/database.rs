@@ -10,6 +10,7 @@ use super::ServiceError;
 use crate::actors::RELAY_CONNECTIONS;
 use crate::admin::{PAGE_CONNECTIONS, Window};
 use crate::config::{Config, ConfigError, Problem, Retention};
+use crate::mysql_lint;
 use crate::store::{
     DbConnection, Store, StoreError, TablesState, TransactionError, agree_on_rules, concerns,
     connection_limit, forgetting_rules, migrate, migrate_user, newer_tables, tables_state,
@@ -70,6 +71,9 @@ fn warn(store: &Store, config: &Config) -> Result<(), StoreError> {
             let problem = Problem::new(format!("applier[{index}].{}", error.key), error.reason);
             tracing::warn!("{}", config.places.tell(&problem));
         }
+    }
+    for warning in mysql_lint::warnings(store, config) {
+        tracing::warn!("{}", config.places.tell(&warning));
     }
     super::id_settings::record(store, config);
     for forgotten in [forgotten_targets, forgotten_queues] {
