@@ -73,9 +73,8 @@ wrap_mysqld() { # wrap_mysqld FOLDER MYSQLD
         chmod -R a+rX "$1/copy"
         base=$1/copy program=$1/copy/bin/mysqld
     fi
-    # The X plugin would listen on a fixed port. The default packet limit of 5.7 is only 4 MiB.
-    local options=(--basedir="$base" --loose-mysqlx=OFF --secure-file-priv=NULL
-        --max-allowed-packet=64M)
+    # The X plugin would listen on a fixed port.
+    local options=(--basedir="$base" --loose-mysqlx=OFF --secure-file-priv=NULL)
     # conda-forge's 5.7 does not find its error messages without this.
     [ ! -d "$base/share/mysql/english" ] || options+=(--lc-messages-dir="$base/share/mysql")
     cat >"$1/server" <<END

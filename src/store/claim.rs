@@ -120,7 +120,7 @@ pub struct StoredClaim {
 #[diesel(table_name = super::schema::processed_event_payload)]
 pub struct KeptPayload<'a> {
     event_key: Vec<u8>,
-    payload: &'a str,
+    pub(super) payload: &'a str,
     /// By the database's clock, by which it is forgotten.
     kept_at: NaiveDateTime,
 }

@@ -4,8 +4,8 @@ use std::path::Path;
 use std::process::Command;
 
 use crate::common::{
-    DEADLINE, Kind, PrivateServer, Process, SECRET_ID, SECRET_KEY, block_on, emulator, free_port,
-    hapax, left_in, run, store_at,
+    DEADLINE, Database, Kind, PrivateServer, Process, SECRET_ID, SECRET_KEY, block_on, emulator,
+    free_port, hapax, left_in, run, store_at,
 };
 
 /// A certificate that is its own authority, as `certificate` and `key` in a folder.
@@ -39,15 +39,27 @@ fn mysql_is_spoken_to_in_secret_or_not_at_all() {
     let url = server.url();
     connects(&url).unwrap();
     connects(&format!("{url}?ssl_mode=verify_ca&ssl_ca={certificate}")).unwrap();
-    let unknown = connects(&format!("{url}?ssl_mode=required")).unwrap_err();
-    assert!(unknown.contains("certificate"), "{unknown}");
+    let other = tempfile::tempdir().unwrap();
+    make_certificate(other.path());
+    let wrong_ca = format!("required&ssl_ca={}", other.path().join("certificate").display());
+    for mode in ["verify_ca", "verify_identity", &wrong_ca] {
+        let unknown = connects(&format!("{url}?ssl_mode={mode}")).unwrap_err();
+        assert!(unknown.contains("certificate"), "{mode}: {unknown}");
+    }
+    Database::on(&server)
+        .batch("CREATE USER tls@'%' IDENTIFIED BY 'p' REQUIRE SSL; GRANT SELECT ON *.* TO tls@'%'");
+    for mode in ["required", "REQUIRED"] {
+        connects(&format!("{}?ssl_mode={mode}", url.replace("root@", "tls:p@"))).unwrap();
+    }
 
     // MySQL makes certificates for itself, MariaDB since 11.4.
     let no_encryption = |_: &Path| vec!["--loose-skip-ssl".into(), "--tls-version=".into()];
     let open = PrivateServer::start_with(Kind::Mysql, no_encryption);
     connects(&format!("{}?ssl_mode=disabled", open.url())).unwrap();
-    for mode in ["required", "verify_ca", "verify_identity"] {
-        let refused = connects(&format!("{}?ssl_mode={mode}", open.url())).unwrap_err();
+    // An attempt to log in unencrypted would fail with "Access denied" instead.
+    let url = open.url().replace("root@", "root:wrong@");
+    for mode in ["required", "REQUIRED", "verify_ca", "verify_identity"] {
+        let refused = connects(&format!("{url}?ssl_mode={mode}")).unwrap_err();
         assert!(refused.contains("SSL") || refused.contains("not encrypted"), "{refused}");
     }
 }

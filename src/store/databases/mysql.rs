@@ -1,12 +1,13 @@
 //! All that MySQL and MariaDB do differently.
 
+mod connect;
+mod packet;
 mod script;
+mod sql_mode;
 mod time;
 
 use std::collections::{HashMap, HashSet};
 use std::fmt::Write;
-use std::sync::atomic::{AtomicUsize, Ordering};
-use std::time::Duration;
 
 use chrono::NaiveDateTime;
 use diesel::connection::{AnsiTransactionManager, SimpleConnection, TransactionManager};
@@ -78,42 +79,10 @@ fn target(url: &str) -> String {
     }
 }
 
-/// Longest wait for a new connection: the client library has no limit of its own.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
-/// Connections that may be under way at the same time, also such as nobody waits for any more.
-const MAX_CONNECTING: usize = 64;
-
-fn establish(url: &str) -> Result<MysqlConnection, ConnectionError> {
-    static CONNECTING: AtomicUsize = AtomicUsize::new(0);
-    let failed = |text: String| ConnectionError::BadConnection(text);
-    if CONNECTING.load(Ordering::Relaxed) >= MAX_CONNECTING {
-        return Err(failed("the server does not answer to earlier connections".to_owned()));
-    }
-    CONNECTING.fetch_add(1, Ordering::Relaxed);
-    let (tell, told) = std::sync::mpsc::sync_channel(1);
-    let url = url.to_owned();
-    std::thread::spawn(move || {
-        _ = tell.send(MysqlConnection::establish(&url));
-        CONNECTING.fetch_sub(1, Ordering::Relaxed);
-    });
-    let answer = told.recv_timeout(CONNECT_TIMEOUT);
-    answer.map_err(|_| failed(format!("the server has not answered for {CONNECT_TIMEOUT:?}")))?
-}
-
-/// Connects. What is to be encrypted is asked for, because client libraries differ in what they make of `ssl_mode`.
 fn open(url: &str) -> Result<MysqlConnection, ConnectionError> {
-    let mut connection = establish(url)?;
-    let is_secret = ["ssl_mode=required", "ssl_mode=verify"].iter().any(|mode| url.contains(mode));
-    if is_secret {
-        let sql = "SHOW SESSION STATUS LIKE 'Ssl_cipher'";
-        let cipher: Setting = diesel::sql_query(sql)
-            .get_result(&mut connection)
-            .map_err(ConnectionError::CouldntSetupConfiguration)?;
-        if cipher.value.is_empty() {
-            let reason = "the connection is not encrypted, though the URL's ssl_mode demands it";
-            return Err(ConnectionError::BadConnection(reason.to_owned()));
-        }
-    }
+    let mut connection = connect::connect(url)?;
+    sql_mode::disable_oracle_parser(&mut connection)
+        .map_err(ConnectionError::CouldntSetupConfiguration)?;
     match reads_at_replica(&mut connection) {
         Ok(false) => Ok(connection),
         Ok(true) => {
@@ -143,10 +112,6 @@ fn beside(url: &str, name: &str) -> String {
     format!("{server}/{name}{query}")
 }
 
-/// Without strict mode MySQL cuts a value off that does not fit, and calls it a warning; ANSI_QUOTES and
-/// NO_BACKSLASH_ESCAPES would change what a declared statement means. So the mode is always this.
-const SQL_MODE: &str = "STRICT_ALL_TABLES,ERROR_FOR_DIVISION_BY_ZERO,NO_ENGINE_SUBSTITUTION";
-
 /// The lock under which tables are changed is the server's, so it is named after the database.
 const MIGRATION_LOCK: &str = "CONCAT('hapax ', LEFT(SHA2(DATABASE(), 256), 32))";
 /// Longest wait for another instance's migrations, in seconds: millions of claims may have to be carried.
@@ -154,9 +119,6 @@ const MIGRATION_LOCK_SECONDS: u32 = 3_600;
 
 /// Longest wait for a lock, in seconds: whoever waits holds claims that others wait for.
 const LOCK_SECONDS: u32 = 1;
-
-/// Messages of the outbox that are written at a time.
-const MAX_OUTGOING_ROWS: usize = 1_000;
 
 /// Some errors are known by their text alone.
 const LANGUAGE: &str = "lc_messages = 'en_US'";
@@ -201,13 +163,14 @@ fn tables_without_transactions(connection: &mut MysqlConnection) -> QueryResult<
 }
 
 impl Database for MysqlConnection {
-    /// How a transaction begins here: by releasing what `GET_LOCK` locked, if the server knows how (MySQL
-    /// 5.7.5, MariaDB 10.5.2).
+    /// Returns the end of the SET statement in [`Self::begin`]: this connection's `sql_mode`, then
+    /// the release of `GET_LOCK` locks if the server supports it (MySQL 5.7.5, MariaDB 10.5.2).
     fn mark_place(&mut self, _: &str) -> QueryResult<String> {
         self.batch_execute(&format!("SET SESSION {LANGUAGE}"))?;
+        let mode = sql_mode::configure(self)?;
         Ok(match self.batch_execute(RELEASE_LOCKS) {
-            Ok(()) => format!("{RELEASE_LOCKS};"),
-            Err(_) => String::new(),
+            Ok(()) => format!("{mode}; {RELEASE_LOCKS}"),
+            Err(_) => mode,
         })
     }
 
@@ -241,12 +204,12 @@ impl Database for MysqlConnection {
         // (MySQL that of SELECT alone, so the waits for rows and tables are limited, too), and how long a session may stand still
         // (MySQL also between transactions, where the pool notices).
         let mut sql = format!(
-            "SET NAMES utf8mb4; SET SESSION autocommit = 0, time_zone = {zone}, sql_mode = '{SQL_MODE}',
+            "SET NAMES utf8mb4; SET SESSION autocommit = 0, time_zone = {zone},
                  foreign_key_checks = 1, unique_checks = 1, sql_notes = 0, {LANGUAGE}, @hapax_error = 0, innodb_lock_wait_timeout = {LOCK_SECONDS}
                  /*M!100101 , max_statement_time = {seconds} */
                  /*M!100301 , idle_transaction_timeout = {idle} */
-                 /*!50708 , max_execution_time = {millis}, lock_wait_timeout = {LOCK_SECONDS}, wait_timeout = {idle} */;
-             {place}
+                 /*!50708 , max_execution_time = {millis}, lock_wait_timeout = {LOCK_SECONDS}, wait_timeout = {idle} */,
+                 {place};
              SET SESSION TRANSACTION ISOLATION LEVEL READ COMMITTED;
              START TRANSACTION READ WRITE; SAVEPOINT hapax"
         );
@@ -428,11 +391,17 @@ impl Database for MysqlConnection {
     }
 
     fn insert_held(&mut self, messages: &[NewHeldMessage]) -> QueryResult<()> {
-        diesel::insert_into(held_message::table).values(messages).execute(self).map(drop)
+        for chunk in packet::chunks(messages, |row| row.body.len() + row.detail.len()) {
+            diesel::insert_into(held_message::table).values(chunk).execute(self)?;
+        }
+        Ok(())
     }
 
     fn insert_payloads(&mut self, payloads: &[KeptPayload<'_>]) -> QueryResult<()> {
-        diesel::insert_into(processed_event_payload::table).values(payloads).execute(self).map(drop)
+        for chunk in packet::chunks(payloads, |row| row.payload.len()) {
+            diesel::insert_into(processed_event_payload::table).values(chunk).execute(self)?;
+        }
+        Ok(())
     }
 
     fn insert_outgoing(
@@ -440,10 +409,9 @@ impl Database for MysqlConnection {
         consumer: &str,
         messages: &[NewOutboxMessage],
     ) -> QueryResult<()> {
-        // A statement has 65,535 places for values at most.
-        if messages.len() > MAX_OUTGOING_ROWS {
-            let mut parts = messages.chunks(MAX_OUTGOING_ROWS);
-            return parts.try_for_each(|part| self.insert_outgoing(consumer, part));
+        let chunks: Vec<_> = packet::chunks(messages, |row| row.emission.payload.len()).collect();
+        if chunks.len() != 1 {
+            return chunks.into_iter().try_for_each(|chunk| self.insert_outgoing(consumer, chunk));
         }
         let row = "(?, ?, ?, ?, ?, ?, ?, ?, ?, UTC_TIMESTAMP(6) + INTERVAL ? MICROSECOND, '', ?)";
         let mut query = diesel::sql_query(format!(
@@ -588,7 +556,7 @@ impl Database for MysqlConnection {
     fn concerns(&mut self) -> QueryResult<Vec<String>> {
         let settings: Vec<Setting> = diesel::sql_query(
             "SHOW VARIABLES WHERE Variable_name IN ('innodb_flush_log_at_trx_commit', 'log_bin', 'sync_binlog',
-                 'binlog_format', 'max_allowed_packet')",
+                 'binlog_format', 'max_allowed_packet', 'version')",
         )
         .load(self)?;
         let settings = settings.into_iter().map(|row| (row.name.to_lowercase(), row.value));
@@ -613,7 +581,14 @@ impl Database for MysqlConnection {
                  AND index_length > @@innodb_buffer_pool_size DIV 2",
         )
         .load(self)?;
-        Ok(found.into_iter().map(|row| row.sentence).collect())
+        let mut notes: Vec<String> = found.into_iter().map(|row| row.sentence).collect();
+        let enforces_checks = "SELECT 0 /*!80016 + 1 */ /*M!100201 + 1 */ AS number";
+        if diesel::sql_query(enforces_checks).get_result::<Number>(self)?.number == 0 {
+            let note = "this server ignores CHECK constraints (MySQL enforces them from 8.0.16); \
+                        to enforce a limit, put it in the statement's WHERE clause and set `rows`";
+            notes.push(note.to_owned());
+        }
+        Ok(notes)
     }
 
     fn lasting(&mut self) -> QueryResult<Option<String>> {
@@ -633,6 +608,7 @@ impl Database for MysqlConnection {
     }
 
     fn begin_alone(&mut self) -> QueryResult<()> {
+        sql_mode::configure(self)?;
         // The lock goes with the session, which says nothing while another one migrates.
         self.batch_execute("SET SESSION wait_timeout = 31536000")?;
         let sql = format!("SELECT GET_LOCK({MIGRATION_LOCK}, {MIGRATION_LOCK_SECONDS}) AS number");
@@ -702,8 +678,10 @@ impl Database for MysqlConnection {
     }
 }
 
-/// Bytes of a statement that the server has to take: a batch has up to 4 MiB of bodies, which grow when they are quoted.
-const PACKET_BYTES: u64 = 16 << 20;
+/// The `max_allowed_packet` that MySQL needs. Events are sent one by one.
+const MYSQL_PACKET_BYTES: u64 = 4 << 20;
+/// MariaDB gets a batch in one statement: up to 4 MiB of bodies, which grow when they are quoted.
+const MARIADB_PACKET_BYTES: u64 = 16 << 20;
 
 /// What the server's settings mean for hapax, by their names. A server may lack one: MySQL has taken some away. What each
 /// transaction sets for itself, such as the isolation level and `sql_mode`, is no concern.
@@ -732,9 +710,11 @@ fn concerns_of(settings: &HashMap<String, String>) -> Vec<String> {
                 .to_owned(),
         );
     }
-    if packet.parse().is_ok_and(|bytes: u64| bytes < PACKET_BYTES) {
+    let is_mariadb = setting("version").contains("MariaDB");
+    let needed = if is_mariadb { MARIADB_PACKET_BYTES } else { MYSQL_PACKET_BYTES };
+    if packet.parse().is_ok_and(|bytes: u64| bytes < needed) {
         found.push(format!(
-            "max_allowed_packet is {packet} and less than {PACKET_BYTES}: the server refuses larger \
+            "max_allowed_packet is {packet} and less than {needed}: the server refuses larger \
              batches and ends the connection, and their events are tried again in smaller ones"
         ));
     }
@@ -760,6 +740,14 @@ fn class_of_number(code: i64) -> ErrorClass {
         1264 | 1265 | 1292 | 1365 | 1366 | 1367 | 1406 | 1411 | 1441 | 1690 | 3140 | 3141 => {
             ErrorClass::Never
         }
+        // A character is invalid, or missing from the column's character set.
+        1300 | 1977 | 3854 | 3988 => ErrorClass::Never,
+        // A number, time or geometry is invalid.
+        1416 | 1525 | 1916..=1918 | 3020 | 3037 | 3616 | 3617 => ErrorClass::Never,
+        // A JSON value is too large, missing or not convertible.
+        3150 | 3151 | 3155..=3158 | 3665 | 3666 | 3669 | 3966 | 3967 => ErrorClass::Never,
+        // A value does not fit a functional index.
+        3751 | 3752 | 3903 | 3904 | 3907 => ErrorClass::Never,
         _ => ErrorClass::Later,
     }
 }
