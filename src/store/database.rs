@@ -79,6 +79,11 @@ pub trait Database: Scripts {
         Ok(())
     }
 
+    /// Escapes those texts that hapax's tables cannot store as they are.
+    fn make_storable(&mut self, _texts: Vec<&mut String>) -> QueryResult<()> {
+        Ok(())
+    }
+
     /// Inserts into `held_message`.
     fn insert_held(&mut self, messages: &[NewHeldMessage]) -> QueryResult<()>;
 

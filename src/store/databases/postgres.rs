@@ -1,6 +1,7 @@
 //! All that PostgreSQL does differently.
 
 mod script;
+mod text;
 mod time;
 
 use std::collections::{HashMap, HashSet};
@@ -29,6 +30,7 @@ use crate::store::database::{
     Claimed, Column, Database, DatedClaim, ErrorClass, Frame, NotCommitted,
 };
 use crate::store::held::NewHeldMessage;
+use crate::store::held::text::unescape;
 use crate::store::outbox::{Emission, NewOutboxMessage};
 use crate::store::schema::{held_message, processed_event_payload};
 use crate::store::statement::{Rules, Statement, Value};
@@ -282,7 +284,9 @@ impl Database for PgConnection {
     fn claim(&mut self, claims: &[NewClaim<'_>], _: &Frame) -> QueryResult<Claimed> {
         let keys: HashMap<Hash, EventKey> =
             claims.iter().map(|claim| (claim.key.bytes, claim.key)).collect();
-        let inserted: Vec<Uuid> = InsertClaims::of(claims).load(self)?;
+        let mut insert = InsertClaims::of(claims);
+        self.make_storable(insert.message_ids.iter_mut().collect())?;
+        let inserted: Vec<Uuid> = insert.load(self)?;
         let fresh: HashSet<EventKey> = inserted.iter().map(|uuid| keys[&uuid.0]).collect();
         let rest: Vec<Uuid> = claims
             .iter()
@@ -315,8 +319,8 @@ impl Database for PgConnection {
                 event_time: row.event_time,
                 is_unclear: false,
             },
-            event_type: row.event_type,
-            message_id: row.message_id,
+            event_type: unescape(row.event_type),
+            message_id: unescape(row.message_id),
             occurred_at: row.occurred_at,
             processed_at: row.processed_at,
             payload: row.payload,
@@ -338,6 +342,10 @@ impl Database for PgConnection {
             .bind::<SqlUuid, _>(Uuid(key.bytes))
             .bind::<Timestamp, _>(until)
             .execute(self)
+    }
+
+    fn make_storable(&mut self, texts: Vec<&mut String>) -> QueryResult<()> {
+        text::make_storable(self, texts)
     }
 
     fn insert_held(&mut self, messages: &[NewHeldMessage]) -> QueryResult<()> {
@@ -462,7 +470,7 @@ impl Database for PgConnection {
             FROM pg_settings WHERE name IN ('synchronous_commit', 'fsync') AND setting = 'off'";
         let mut found: Vec<Sentence> = diesel::sql_query(sql).load(self)?;
         let rights = format!("SELECT 'the user ' || current_user || ' needs the right to ' || privilege || ' in the table ' ||
-                relname || ': GRANT SELECT, INSERT, UPDATE, DELETE ON ALL TABLES IN SCHEMA …' AS sentence
+                relname || ': GRANT SELECT, INSERT, UPDATE, DELETE ON ALL TABLES IN SCHEMA ' || current_schema() AS sentence
             FROM pg_class, unnest(ARRAY['SELECT', 'INSERT', 'UPDATE', 'DELETE']) AS privilege
             WHERE relnamespace = current_schema()::regnamespace AND relkind = 'r'
                 AND relname IN {OWN_TABLES} AND NOT has_table_privilege(pg_class.oid, privilege)
@@ -648,23 +656,23 @@ struct Answer {
 }
 
 /// One statement for a batch of any size, prepared once: its text does not depend on the size.
-struct InsertClaims<'a> {
+struct InsertClaims {
     keys: Vec<Uuid>,
     digests: Vec<Uuid>,
     event_types: Vec<i32>,
-    message_ids: Vec<&'a str>,
+    message_ids: Vec<String>,
     occurred_at: Vec<Option<NaiveDateTime>>,
     event_times: Vec<Option<NaiveDateTime>>,
     processed_at: Vec<Option<NaiveDateTime>>,
 }
 
-impl<'a> InsertClaims<'a> {
-    fn of(claims: &[NewClaim<'a>]) -> Self {
+impl InsertClaims {
+    fn of(claims: &[NewClaim<'_>]) -> Self {
         Self {
             keys: claims.iter().map(|claim| Uuid(claim.key.bytes)).collect(),
             digests: claims.iter().map(|claim| Uuid(claim.digest)).collect(),
             event_types: claims.iter().map(|claim| claim.event_type).collect(),
-            message_ids: claims.iter().map(|claim| claim.message_id).collect(),
+            message_ids: claims.iter().map(|claim| claim.message_id.to_owned()).collect(),
             occurred_at: claims.iter().map(|claim| claim.occurred_at).collect(),
             event_times: claims.iter().map(|claim| claim.event_time).collect(),
             processed_at: claims.iter().map(|claim| claim.processed_at).collect(),
@@ -672,7 +680,7 @@ impl<'a> InsertClaims<'a> {
     }
 }
 
-impl QueryFragment<Pg> for InsertClaims<'_> {
+impl QueryFragment<Pg> for InsertClaims {
     fn walk_ast<'b>(&'b self, mut out: AstPass<'_, 'b, Pg>) -> QueryResult<()> {
         out.push_sql(
             "INSERT INTO processed_event (event_key, digest, event_type, message_id, occurred_at, \
@@ -700,15 +708,15 @@ impl QueryFragment<Pg> for InsertClaims<'_> {
     }
 }
 
-impl QueryId for InsertClaims<'_> {
-    type QueryId = InsertClaims<'static>;
+impl QueryId for InsertClaims {
+    type QueryId = Self;
 }
 
-impl Query for InsertClaims<'_> {
+impl Query for InsertClaims {
     type SqlType = SqlUuid;
 }
 
-impl<C> RunQueryDsl<C> for InsertClaims<'_> {}
+impl<C> RunQueryDsl<C> for InsertClaims {}
 
 /// Like [`InsertClaims`].
 struct InsertOutgoing<'a> {

@@ -6,6 +6,7 @@ use diesel::result::QueryResult;
 
 use super::super::databases::DbConnection;
 use super::super::schema::held_message;
+use super::text::{Decoded, DecodedOption, storable};
 
 /// A held message.
 #[derive(Debug, Clone, PartialEq, Eq, Queryable, Selectable)]
@@ -14,10 +15,14 @@ use super::super::schema::held_message;
 pub struct HeldMessage {
     pub id: i64,
     pub queue: String,
+    #[diesel(deserialize_as = Decoded)]
     pub message_id: String,
+    #[diesel(deserialize_as = DecodedOption)]
     pub event_id: Option<String>,
+    #[diesel(deserialize_as = DecodedOption)]
     pub event_type: Option<String>,
     pub reason: String,
+    #[diesel(deserialize_as = Decoded)]
     pub detail: String,
     pub body: Vec<u8>,
     pub copies: i64,
@@ -45,9 +50,12 @@ impl HeldMessage {
 pub struct HeldBrief {
     pub id: i64,
     pub queue: String,
+    #[diesel(deserialize_as = DecodedOption)]
     pub event_id: Option<String>,
+    #[diesel(deserialize_as = DecodedOption)]
     pub event_type: Option<String>,
     pub reason: String,
+    #[diesel(deserialize_as = Decoded)]
     pub detail: String,
     pub copies: i64,
     pub first_held_at: NaiveDateTime,
@@ -86,7 +94,7 @@ pub fn list_held(
     filter: &HeldFilter,
     limit: i64,
 ) -> QueryResult<Vec<HeldMessage>> {
-    chosen(consumer, filter, limit).select(HeldMessage::as_select()).load(connection)
+    chosen(connection, consumer, filter, limit)?.select(HeldMessage::as_select()).load(connection)
 }
 
 /// As [`list_held`], without bodies.
@@ -99,12 +107,17 @@ pub fn brief_held(
     filter: &HeldFilter,
     limit: i64,
 ) -> QueryResult<Vec<HeldBrief>> {
-    chosen(consumer, filter, limit).select(HeldBrief::as_select()).load(connection)
+    chosen(connection, consumer, filter, limit)?.select(HeldBrief::as_select()).load(connection)
 }
 
 type Chosen<'a> = held_message::BoxedQuery<'a, <DbConnection as Connection>::Backend>;
 
-fn chosen<'a>(consumer: &'a str, filter: &'a HeldFilter, limit: i64) -> Chosen<'a> {
+fn chosen<'a>(
+    connection: &mut DbConnection,
+    consumer: &'a str,
+    filter: &'a HeldFilter,
+    limit: i64,
+) -> QueryResult<Chosen<'a>> {
     use held_message as h;
     let mut query = h::table.into_boxed().filter(h::consumer.eq(consumer)).limit(limit);
     query = match filter.cause {
@@ -116,7 +129,7 @@ fn chosen<'a>(consumer: &'a str, filter: &'a HeldFilter, limit: i64) -> Chosen<'
         query = query.filter(h::queue.eq(queue));
     }
     if let Some(event_type) = &filter.event_type {
-        query = query.filter(h::event_type.eq(event_type));
+        query = query.filter(h::event_type.eq(storable(connection, event_type)?));
     }
     if let Some(cause) = filter.cause {
         query = query.filter(h::cause.eq(cause));
@@ -136,7 +149,7 @@ fn chosen<'a>(consumer: &'a str, filter: &'a HeldFilter, limit: i64) -> Chosen<'
     if let Some(id) = filter.after_id {
         query = query.filter(h::id.gt(id));
     }
-    query
+    Ok(query)
 }
 
 /// A held message of `consumer` by its id.

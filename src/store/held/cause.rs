@@ -11,6 +11,7 @@ use super::super::claim::EventKey;
 use super::super::databases::DbConnection;
 use super::super::schema::{held_cause as c, held_message as h};
 use super::HoldReason;
+use super::text::{Decoded, DecodedOption, storable, storable_option};
 
 /// Until then nobody asks for how long a message has been held.
 const LASTING: TimeDelta = TimeDelta::seconds(30);
@@ -30,8 +31,10 @@ const OTHERS: &str = "many texts that differ";
 #[allow(missing_docs)]
 pub struct HeldCause {
     pub id: i64,
+    #[diesel(deserialize_as = DecodedOption)]
     pub event_type: Option<String>,
     pub reason: String,
+    #[diesel(deserialize_as = Decoded)]
     pub cause: String,
     pub messages: i64,
     pub bytes: i64,
@@ -130,9 +133,9 @@ pub fn count(
         let new = diesel::insert_into(c::table).values((
             c::id.eq(id),
             c::consumer.eq(consumer),
-            c::event_type.eq(&cause.event_type),
+            c::event_type.eq(storable_option(tx, cause.event_type.as_deref())?),
             c::reason.eq(&cause.reason),
-            c::cause.eq(&cause.text),
+            c::cause.eq(storable(tx, &cause.text)?),
             c::messages.eq(messages),
             c::bytes.eq(bytes),
             c::first_held_at.eq(since),

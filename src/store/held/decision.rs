@@ -8,6 +8,7 @@ use sha2::{Digest, Sha256};
 use super::super::databases::DbConnection;
 use super::super::outbox::OutboxMessage;
 use super::super::schema::held_decision as d;
+use super::text::{Decoded, DecodedOption, storable, storable_option};
 use super::{HeldMessage, lock, release};
 use crate::event::hex;
 
@@ -55,13 +56,17 @@ pub struct Person<'a> {
 pub struct HeldDecision {
     pub held_id: i64,
     pub queue: String,
+    #[diesel(deserialize_as = Decoded)]
     pub message_id: String,
     pub reason: String,
     pub body_digest: Vec<u8>,
+    #[diesel(deserialize_as = Decoded)]
     pub decided_by: String,
+    #[diesel(deserialize_as = Decoded)]
     pub note: String,
     pub decided_at: NaiveDateTime,
     pub decision: String,
+    #[diesel(deserialize_as = DecodedOption)]
     pub payload: Option<String>,
 }
 
@@ -91,18 +96,18 @@ pub fn decide(
             d::held_id.eq(message.id),
             d::consumer.eq(consumer),
             d::queue.eq(&message.queue),
-            d::message_id.eq(&message.message_id),
-            d::event_id.eq(&message.event_id),
-            d::event_type.eq(&message.event_type),
+            d::message_id.eq(storable(tx, &message.message_id)?),
+            d::event_id.eq(storable_option(tx, message.event_id.as_deref())?),
+            d::event_type.eq(storable_option(tx, message.event_type.as_deref())?),
             d::reason.eq(&message.reason),
-            d::detail.eq(&message.detail),
+            d::detail.eq(storable(tx, &message.detail)?),
             d::copies.eq(message.copies),
             d::body_digest.eq(Sha256::digest(&message.body).as_slice()),
-            d::decided_by.eq(person.name),
-            d::note.eq(person.note),
+            d::decided_by.eq(storable(tx, person.name)?),
+            d::note.eq(storable(tx, person.note)?),
             d::decided_at.eq(chrono::Utc::now().naive_utc()),
             d::decision.eq(decision.as_str()),
-            d::payload.eq(payload),
+            d::payload.eq(storable_option(tx, payload)?),
         ))
         .execute(tx)?;
     Ok(true)
@@ -125,14 +130,14 @@ pub fn decide_unsent(
                 d::consumer.eq(consumer),
                 d::queue.eq(&message.target),
                 d::message_id.eq(hex(&message.message_key)),
-                d::event_id.eq(&message.event_id),
-                d::event_type.eq(&message.event_type),
+                d::event_id.eq(storable(tx, &message.event_id)?),
+                d::event_type.eq(storable(tx, &message.event_type)?),
                 d::reason.eq(&message.target),
-                d::detail.eq(&message.detail),
+                d::detail.eq(storable(tx, &message.detail)?),
                 d::copies.eq(1),
                 d::body_digest.eq(Sha256::digest(payload).as_slice()),
-                d::decided_by.eq(person.name),
-                d::note.eq(person.note),
+                d::decided_by.eq(storable(tx, person.name)?),
+                d::note.eq(storable(tx, person.note)?),
                 d::decided_at.eq(chrono::Utc::now().naive_utc()),
                 d::decision.eq(Decision::Unsent.as_str()),
             ))
@@ -152,7 +157,7 @@ pub fn decisions(
 ) -> QueryResult<Vec<HeldDecision>> {
     d::table
         .filter(d::consumer.eq(consumer))
-        .filter(d::event_id.eq(event_id))
+        .filter(d::event_id.eq(storable(tx, event_id)?))
         .order(d::id)
         .select(HeldDecision::as_select())
         .load(tx)

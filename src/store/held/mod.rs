@@ -4,6 +4,7 @@ mod browse;
 mod cause;
 mod decision;
 mod table;
+pub(super) mod text;
 
 use chrono::NaiveDateTime;
 use diesel::prelude::*;

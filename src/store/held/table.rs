@@ -12,6 +12,7 @@ use super::super::databases::DbConnection;
 use super::super::outbox::unknown;
 use super::super::schema::{hapax_paused as paused, held_cause as c, held_message as h};
 use super::cause::{Cause, Change, HeldCause, LONGEST_ASKING, bounded, count, held_causes};
+use super::text::{Decoded, storable, storable_option};
 use super::{HeldMessage, HoldReason, NewHeldMessage, shortened};
 
 /// Writes a set of messages down. Copies of what is held already are counted there, and change nothing else. Belongs in a
@@ -27,11 +28,11 @@ pub fn park(
     let mut by_key: BTreeMap<(String, Vec<u8>), NewHeldMessage> = BTreeMap::new();
     let mut seen = HashSet::new();
     for message in messages {
+        let key = (message.queue.clone(), message.hold_key.clone());
         // The same message can be delivered twice.
-        if !seen.insert((message.queue.clone(), message.message_id.clone(), message.element)) {
+        if !seen.insert((key.clone(), message.message_id.clone(), message.element)) {
             continue;
         }
-        let key = (message.queue.clone(), message.hold_key.clone());
         by_key.entry(key).and_modify(|first| first.copies += 1).or_insert(message);
     }
     let unclear = HoldReason::Unclear.as_str();
@@ -68,6 +69,11 @@ pub fn park(
         add(&mut changes, cause.id, Some((cause, row.first_held_at)), 1, row.body.len() as i64);
     }
     if !rows.is_empty() {
+        let texts = rows.iter_mut().flat_map(|row| {
+            let event = row.event_id.iter_mut().chain(&mut row.event_type);
+            event.chain([&mut row.message_id, &mut row.detail])
+        });
+        tx.database().make_storable(texts.collect())?;
         tx.database().insert_held(&rows)?;
     }
     count(tx, consumer, &changes)?;
@@ -89,7 +95,7 @@ fn take_out_known(
 ) -> QueryResult<Vec<(i64, NewHeldMessage)>> {
     let (queues, keys): (BTreeSet<&String>, Vec<&Vec<u8>>) =
         set.keys().map(|(queue, key)| (queue, key)).unzip();
-    let found: Vec<(i64, String, Vec<u8>, String)> = h::table
+    let found: Vec<(i64, String, Vec<u8>, Decoded)> = h::table
         .filter(h::consumer.eq(consumer))
         // Without them it is no search by the index, but through all that is held.
         .filter(h::queue.eq_any(queues))
@@ -97,7 +103,7 @@ fn take_out_known(
         .order(h::id)
         .select((h::id, h::queue, h::hold_key, h::message_id))
         .load(tx)?;
-    let known = found.into_iter().filter_map(|(id, queue, key, message_id)| {
+    let known = found.into_iter().filter_map(|(id, queue, key, Decoded(message_id))| {
         let message = set.remove(&(queue, key))?;
         let same = i64::from(message.message_id == message_id);
         Some((id, NewHeldMessage { copies: message.copies - same, ..message }))
@@ -148,13 +154,13 @@ pub fn lock(tx: &mut DbConnection, messages: &[&HeldMessage]) -> QueryResult<Loc
     let ids: Vec<i64> = messages.iter().map(|message| message.id).collect();
     let rows = || h::table.filter(h::id.eq_any(&ids));
     diesel::update(rows()).set(h::tries.eq(h::tries)).execute(tx)?;
-    let found: Vec<(i64, i64, String, String, Option<i32>)> =
+    let found: Vec<(i64, i64, String, Decoded, Option<i32>)> =
         rows().select((h::id, h::cause, h::reason, h::message_id, h::element)).load(tx)?;
     let expected: HashSet<_> =
         messages.iter().map(|held| (held.id, held.message_id.as_str(), held.element)).collect();
-    let same = found
-        .into_iter()
-        .filter(|(id, .., message_id, element)| expected.contains(&(*id, message_id, *element)));
+    let same = found.into_iter().filter(|(id, .., message_id, element)| {
+        expected.contains(&(*id, message_id.0.as_str(), *element))
+    });
     Ok(Locked { rows: same.map(|(id, cause, reason, ..)| (id, (cause, reason))).collect() })
 }
 
@@ -168,7 +174,9 @@ pub fn with_copies(
     message: &HeldMessage,
     limit: i64,
 ) -> QueryResult<Vec<HeldMessage>> {
-    let same_event = h::event_id.eq(&message.event_id).and(h::event_type.eq(&message.event_type));
+    let event_id = storable_option(tx, message.event_id.as_deref())?;
+    let event_type = storable_option(tx, message.event_type.as_deref())?;
+    let same_event = h::event_id.eq(event_id).and(h::event_type.eq(event_type));
     h::table
         .filter(h::consumer.eq(consumer))
         .filter(h::id.eq(message.id).or(same_event.assume_not_null()))
@@ -199,8 +207,8 @@ pub fn compare_again(
     let meant = HoldReason::ALL.into_iter().filter(is_meant).map(HoldReason::as_str);
     let others = h::table
         .filter(h::consumer.eq(consumer))
-        .filter(h::event_id.eq(event_id))
-        .filter(h::event_type.eq(event_type))
+        .filter(h::event_id.eq(storable(tx, event_id)?))
+        .filter(h::event_type.eq(storable(tx, event_type)?))
         .filter(h::reason.eq_any(meant));
     // What is unclear would stay so.
     let reason = h::reason.eq(HoldReason::Failing.as_str());
@@ -285,10 +293,18 @@ pub fn renew(tx: &mut DbConnection, consumer: &str, renewals: &[Renewal<'_>]) ->
         Cause::new(consumer, event_type, renewal.reason.as_str(), &shortened(renewal.detail))
     };
     let causes = bounded(tx, consumer, renewals.iter().map(cause).collect())?;
-    for (renewal, cause) in renewals.iter().zip(causes) {
+    let texts_of = |renewal: &Renewal<'_>| {
+        let (id, event_type) = renewal.event.unzip();
+        (id.map(str::to_owned), event_type.map(str::to_owned), shortened(renewal.detail))
+    };
+    let mut texts: Vec<_> = renewals.iter().map(texts_of).collect();
+    let all = texts
+        .iter_mut()
+        .flat_map(|(id, event_type, detail)| id.iter_mut().chain(event_type).chain([detail]));
+    tx.database().make_storable(all.collect())?;
+    for ((renewal, cause), (event_id, event_type, detail)) in renewals.iter().zip(causes).zip(texts)
+    {
         let (message, reason) = (renewal.message, renewal.reason.as_str());
-        let detail = shortened(renewal.detail);
-        let (event_id, event_type) = renewal.event.unzip();
         let Some((before, held_for)) = locked.rows.get(&message.id) else { continue };
         // What is written already may have been written by a try whose answer was lost.
         let has_changed = *held_for != message.reason && *held_for != reason;
@@ -381,8 +397,9 @@ pub fn bring_back_held(
     let now = tx.database().now()?;
     let causes = held_causes(tx, consumer)?;
     let bring_back = |event_type: &String| {
-        let of_type =
-            h::table.filter(h::consumer.eq(consumer)).filter(h::event_type.eq(event_type));
+        let of_type = h::table
+            .filter(h::consumer.eq(consumer))
+            .filter(h::event_type.eq(storable(tx, event_type)?));
         let late = of_type.filter(h::next_try.gt(now + longest_pause));
         // That clock may have said since when they fail, too.
         let since_now = (h::next_try.eq(now), h::failing_since.eq(None::<NaiveDateTime>));
@@ -402,7 +419,7 @@ pub fn forget_failures(
 ) -> QueryResult<usize> {
     let causes: Vec<i64> = c::table
         .filter(c::consumer.eq(consumer))
-        .filter(c::event_type.eq(event_type))
+        .filter(c::event_type.eq(storable(tx, event_type)?))
         .filter(c::reason.eq(HoldReason::Failing.as_str()))
         .select(c::id)
         .load(tx)?;
@@ -433,15 +450,19 @@ pub fn look(
         }
         let due = h::table
             .filter(h::consumer.eq(consumer))
-            .filter(h::event_type.eq(event_type))
+            .filter(h::event_type.eq(storable(tx, event_type)?))
             .filter(h::queue.eq_any(queues))
             .filter(h::next_try.le(now));
         let first: Option<i64> = due.order(h::next_try).select(h::id).first(tx).optional()?;
         due_types.extend(first.map(|_| event_type.clone()));
     }
-    let paused =
+    let paused: Vec<Decoded> =
         paused::table.filter(paused::consumer.eq(consumer)).select(paused::subject).load(tx)?;
-    Ok(Due { event_types: due_types, causes, paused })
+    Ok(Due {
+        event_types: due_types,
+        causes,
+        paused: paused.into_iter().map(String::from).collect(),
+    })
 }
 
 /// A message that was received so often without anybody seeing what became of it may be what ends the process.
@@ -464,6 +485,7 @@ pub fn take(
     lease: TimeDelta,
 ) -> QueryResult<Vec<HeldMessage>> {
     let is_suspect = |tries: i32| tries.unsigned_abs() >= SUSPECT_DELIVERIES;
+    let event_type = &storable(tx, event_type)?;
     // One first: what is locked here, other processes do not find.
     let first = tx.database().lock_due(consumer, event_type, queues, 1)?;
     let of_suspects = first.iter().any(|(_, tries)| is_suspect(*tries));

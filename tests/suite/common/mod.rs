@@ -69,6 +69,11 @@ pub struct Database {
 
 impl Database {
     pub fn new(kind: Kind) -> Self {
+        Self::with_options(kind, "")
+    }
+
+    /// `options` are appended to CREATE DATABASE.
+    pub fn with_options(kind: Kind, options: &str) -> Self {
         static NUMBER: AtomicU32 = AtomicU32::new(0);
         let folder = tempfile::tempdir().unwrap();
         let number = NUMBER.fetch_add(1, Ordering::Relaxed);
@@ -76,11 +81,11 @@ impl Database {
         let url = match kind {
             Kind::Sqlite => format!("sqlite://{}", folder.path().join("test.db").display()),
             Kind::Postgres => {
-                execute(&store_at(&postgres_url()), &format!("CREATE DATABASE {name}"));
+                execute(&store_at(&postgres_url()), &format!("CREATE DATABASE {name} {options}"));
                 format!("{}/{name}", server_of(&postgres_url()))
             }
             Kind::Mysql => {
-                execute(&store_at(&mysql_url()), &format!("CREATE DATABASE {name}"));
+                execute(&store_at(&mysql_url()), &format!("CREATE DATABASE {name} {options}"));
                 format!("{}/{name}", server_of(&mysql_url()))
             }
         };
