@@ -14,6 +14,7 @@ use super::received::Received;
 use super::router::{Happened, Router};
 use crate::cmq::{Client, CmqError, MAX_BATCH_MESSAGES, Message};
 use crate::config::Queue;
+use crate::event::Envelope;
 
 /// Bodies of more bytes in one answer are parsed where that holds up nobody.
 const MAX_BYTES_PARSED_HERE: usize = 64 << 10;
@@ -26,6 +27,9 @@ const PRECISION: Duration = Duration::from_secs(1);
 /// A visibility time-out above this part of the time after which the queue drops a message leaves it few
 /// deliveries.
 const MAX_VISIBILITY_PART: u32 = 4;
+
+/// A larger `dequeueCount` is ignored. It could overflow `held_message.tries`.
+const MAX_DELIVERIES: u32 = 1_000_000;
 
 /// With `envelope.split`, a poll asks for as many messages as yield about this many events.
 const EVENTS_PER_POLL: usize = 2_048;
@@ -53,7 +57,10 @@ impl Intake {
     ) -> Vec<Waiting<Delivery>> {
         let (source, mut events) = (Source::Queue(number), Vec::with_capacity(messages.len()));
         for message in messages {
-            let deliveries = u32::try_from(message.dequeue_count).unwrap_or(1).max(1);
+            let deliveries = u32::try_from(message.dequeue_count)
+                .ok()
+                .filter(|count| (1..=MAX_DELIVERIES).contains(count))
+                .unwrap_or(1);
             for delivery in Delivery::received(queue, message, received_at, &*self.on_empty) {
                 let event_type = self.type_of(&delivery);
                 events.push(delivery.into_message(source, event_type, deliveries, visibility));
@@ -177,7 +184,13 @@ impl Receiver {
     }
 
     /// Reads the events, and lets the Router have them.
-    fn answered(&mut self, messages: Vec<Message>, context: &mut Context<Self>) {
+    fn answered(&mut self, mut messages: Vec<Message>, context: &mut Context<Self>) {
+        if self.queue.envelope.uses_message_id() {
+            for message in messages.iter_mut().filter(|message| message.has_derived_id()) {
+                message.msg_id =
+                    Envelope::placeholder_id(&message.msg_body, &message.receipt_handle);
+            }
+        }
         self.came(&messages);
         let (number, received_at, visibility) = (self.number, Instant::now(), self.visibility);
         let told = (!messages.is_empty()).then_some(visibility);

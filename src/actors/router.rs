@@ -11,6 +11,7 @@ use super::applier::{Applier, Apply};
 use super::delivery::Delivery;
 use super::keeper::Keeper;
 use super::mind::{Do, Input, Mind, Status, Unready};
+use super::observer::Observation;
 use super::received::Received;
 use super::receiver::{Poll, Receiver};
 use super::supervisor::{Board, fail};
@@ -111,10 +112,11 @@ impl Router {
             Do::Delete { queue, mut messages } => {
                 let count = messages.len();
                 messages.retain(|message| message.body.settle());
-                self.mind.skip_deletes(queue, count - messages.len());
                 let settled = messages.iter().map(|message| &*message.body.message);
                 let name = &self.others.keeper.queues[queue].name;
                 self.received.settle(name, settled);
+                messages.retain(|message| self.check_handle(&message.body));
+                self.mind.skip_deletes(queue, count - messages.len());
                 self.others.ackers[queue].do_send(Delete(messages));
             }
             Do::Park { messages } => self.others.keeper.park(messages),
@@ -123,6 +125,18 @@ impl Router {
                 self.others.keeper.take(event_type, count, lease);
             }
         }
+    }
+
+    /// Returns whether a settled message can be deleted, and reports it if not.
+    fn check_handle(&self, delivery: &Delivery) -> bool {
+        if !delivery.message.receipt_handle.is_empty() {
+            return true;
+        }
+        let (queue, message_id) = (delivery.queue.name.as_str(), delivery.message.msg_id.as_str());
+        let why = "the response has no usable receiptHandle";
+        tracing::warn!(queue, message_id, why, "not deleted; the queue will deliver it again");
+        (self.others.keeper.observer)(&Observation::NotDeleted { queue, message_id, why });
+        false
     }
 
     fn remember(&mut self, happened: &Happened) {

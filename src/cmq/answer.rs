@@ -103,8 +103,7 @@ pub fn received(bytes: &[u8]) -> Answer<Option<Message>> {
     Ok(or_no_message(successful(bytes).map(Some))?.map(Message::identified))
 }
 
-/// The messages of BatchReceiveMessage. An entry that cannot be read costs itself alone: it has no handle to delete
-/// it by, and comes again.
+/// The messages of BatchReceiveMessage. An entry with neither body nor handle is skipped.
 ///
 /// # Errors
 /// The answer is not CMQ's, or a refusal.
@@ -120,12 +119,13 @@ pub fn received_list(bytes: &[u8]) -> Answer<Vec<Message>> {
     for entry in entries {
         match serde_json::from_str::<Message>(entry.get()) {
             Ok(message) => {
-                let is_same = |known: &Message| known.receipt_handle == message.receipt_handle;
-                if !messages.iter().any(is_same) {
-                    messages.push(message.identified());
+                let message = message.identified();
+                if !messages.contains(&message) {
+                    messages.push(message);
                 }
             }
-            Err(error) => tracing::warn!(%error, "a message of an answer cannot be read"),
+            // The error could quote the entry.
+            Err(_) => tracing::warn!("skipped a response entry without msgBody and receiptHandle"),
         }
     }
     Ok(messages)
@@ -245,7 +245,7 @@ mod tests {
     #[test]
     fn an_entry_that_cannot_be_read_costs_itself_alone() {
         let good = r#"{"msgId":"1","receiptHandle":"h1","msgBody":"a"}"#;
-        for odd in ["null", "7", "{}", r#"{"msgId":"2","msgBody":"b"}"#, good] {
+        for odd in ["null", "7", "{}", r#"{"msgId":"2"}"#, good] {
             let answer = format!(r#"{{"code":0,"msgInfoList":[{odd},{good}]}}"#);
             let messages = received_list(answer.as_bytes()).unwrap();
             assert_eq!(

@@ -41,12 +41,16 @@ pub(super) fn serialize<S: Serializer>(body: &[u8], serializer: S) -> Result<S::
     body_to_json(body).serialize(serializer)
 }
 
+pub(super) fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<u8>, D::Error> {
+    <&RawValue>::deserialize(deserializer).map(from_json)
+}
+
 /// Reads `msgBody`. A value that is not a valid string yields its JSON text, so that the message
 /// is held and does not hide the other messages of the response.
-pub(super) fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<u8>, D::Error> {
-    let json = <&RawValue>::deserialize(deserializer)?.get();
+pub(super) fn from_json(value: &RawValue) -> Vec<u8> {
+    let json = value.get();
     let body = serde_json::Deserializer::from_str(json).deserialize_bytes(Unescape);
-    Ok(body.unwrap_or_else(|_| json.into()))
+    body.unwrap_or_else(|_| json.into())
 }
 
 struct Unescape;

@@ -6,6 +6,7 @@ pub mod answer;
 mod body;
 mod client;
 mod credentials;
+mod entry;
 mod error;
 mod parameters;
 mod protocol;

@@ -60,26 +60,23 @@ impl ApiErrorCode {
 }
 
 /// A message as a receive returns it. Times are Unix seconds.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Message {
     /// Stays the same over redeliveries.
-    #[serde(default)]
     pub msg_id: String,
     /// The body as the producer sent it. Where the answer has something else than a text there, such as
     /// a string with half a surrogate pair, it is the JSON of that.
-    #[serde(default, with = "super::body")]
+    #[serde(serialize_with = "super::body::serialize")]
     pub msg_body: Vec<u8>,
-    /// Belongs to this one receive and dies with its visibility time-out.
+    /// Belongs to this one receive and dies with its visibility time-out. Empty if the response
+    /// has no usable handle.
     pub receipt_handle: String,
     /// When the message was sent.
-    #[serde(default, deserialize_with = "lenient_number")]
     pub enqueue_time: i64,
     /// When the message becomes visible again unless it is deleted.
-    #[serde(default, deserialize_with = "lenient_number")]
     pub next_visible_time: i64,
     /// Reserved by the documentation: for display only.
-    #[serde(default, deserialize_with = "lenient_number")]
     pub dequeue_count: i64,
     /// When it was received, by the queue's clock: this machine's may be off.
     #[serde(skip)]
@@ -91,6 +88,9 @@ pub struct Message {
 /// Source: the parameter `visibilityTimeout` of CreateQueue in the API reference of TDMQ for CMQ.
 const MAX_VISIBILITY_TIMEOUT: Duration = Duration::from_secs(43_200);
 
+/// 9999-12-31 23:59:59, the latest time that every database can store.
+const MAX_ENQUEUE_TIME: i64 = 253_402_300_799;
+
 impl Message {
     /// A message that is no longer at its queue.
     pub fn kept(msg_id: String, msg_body: Vec<u8>) -> Self {
@@ -100,14 +100,24 @@ impl Message {
     /// Without an id of its own, its body names it: two that differ must not be taken for one that came again.
     pub(super) fn identified(mut self) -> Self {
         if self.msg_id.is_empty() {
-            self.msg_id = BASE64_STANDARD.encode(Sha256::digest(&self.msg_body));
+            self.msg_id = self.id_from_body();
         }
         self
     }
 
+    /// Whether the response had no `msgId`, so that the id was derived from the body.
+    pub fn has_derived_id(&self) -> bool {
+        self.msg_id.ends_with('=') && self.msg_id == self.id_from_body()
+    }
+
+    fn id_from_body(&self) -> String {
+        BASE64_STANDARD.encode(Sha256::digest(&self.msg_body))
+    }
+
     /// When the producer sent it, UTC; nothing where the queue does not tell.
     pub fn enqueued_at(&self) -> Option<NaiveDateTime> {
-        let seconds = Some(self.enqueue_time).filter(|seconds| *seconds > 0)?;
+        let seconds =
+            Some(self.enqueue_time).filter(|seconds| (1..=MAX_ENQUEUE_TIME).contains(seconds))?;
         DateTime::from_timestamp(seconds, 0).map(|time| time.naive_utc())
     }
 

@@ -9,6 +9,9 @@ use crate::event::{
     Digest, Event, MAX_EVENT_ID_BYTES, MAX_EVENT_TYPE_BYTES, Malformed, Payload, Zone, read_time,
 };
 
+/// Marks the id of a message that arrived without one.
+pub const PLACEHOLDER_ID_PREFIX: &str = "no-msgId:";
+
 impl Settings {
     pub fn read_type(&self, scope: Scope<'_>) -> Result<String, Malformed> {
         if self.preset == Preset::CloudEvents {
@@ -142,6 +145,12 @@ fn text_of(selector: &Selector, scope: Scope<'_>) -> Result<String, Malformed> {
     let field = match selector {
         Selector::Field(field) => field,
         Selector::Index => return Ok(scope.index.to_string()),
+        Selector::MessageId if scope.message_id.starts_with(PLACEHOLDER_ID_PREFIX) => {
+            return Err(Malformed::new(
+                "the queue's response has no msgId, which envelope.event_id needs to tell a new \
+                 event from a redelivery; send the message again unless it was applied",
+            ));
+        }
         Selector::MessageId => return Ok(scope.message_id.to_owned()),
         Selector::Constant(text) => return Ok(text.clone()),
     };

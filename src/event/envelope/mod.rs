@@ -239,11 +239,22 @@ impl Envelope {
         }
     }
 
+    /// Whether the message id is part of any event id.
+    pub(crate) fn uses_message_id(&self) -> bool {
+        self.settings.ids().any(|(_, id)| id.0.contains(&Selector::MessageId))
+    }
+
+    /// A stand-in for a missing message id, from which no event id is ever made. It differs
+    /// between deliveries, so that messages with equal bodies are held separately.
+    pub(crate) fn placeholder_id(body: &[u8], receipt_handle: &str) -> String {
+        let delivery = Digest::of_bytes(&[receipt_handle.as_bytes(), &[0], body].concat());
+        format!("{}{delivery}", extract::PLACEHOLDER_ID_PREFIX)
+    }
+
     /// The key under which copies share one row of `held_message`. It covers everything that an
     /// event id can be made of. `stored` is the body, or an element's excerpt.
     pub fn hold_key(&self, stored: &[u8], message_id: &str, index: Option<u32>) -> Digest {
-        let uses_message_id =
-            self.settings.ids().any(|(_, id)| id.0.contains(&Selector::MessageId));
+        let uses_message_id = self.uses_message_id();
         let of_body = Digest::of_bytes(stored);
         if index.is_none() && !uses_message_id {
             return of_body;
