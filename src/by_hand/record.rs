@@ -67,7 +67,7 @@ impl Beside {
         json!({
             "held": self.message.json(),
             "incoming": incoming,
-            "applied": self.claim().map(claim_json),
+            "applied": self.claim().zip(self.message.event_id.as_deref()).map(|(claim, id)| claim_json(id, claim)),
             "differences": self.differences.iter().map(difference).collect::<Vec<_>>(),
         })
     }
@@ -92,6 +92,9 @@ impl HeldMessage {
             "first_held_at": time(self.first_held_at),
             "last_held_at": time(self.last_held_at),
             "next_try": json_time(self.next_try),
+            "state": held_state(self.next_try),
+            "attempts": self.tries,
+            "next_retry_at": json_time(self.next_try),
             "failing_since": json_time(self.failing_since),
             "body_sha256": Digest::of_bytes(&self.body).to_string(),
         })
@@ -124,6 +127,8 @@ impl HeldBrief {
             "first_held_at": time(self.first_held_at),
             "last_held_at": time(self.last_held_at),
             "next_try": json_time(self.next_try),
+            "state": held_state(self.next_try),
+            "next_retry_at": json_time(self.next_try),
         })
     }
 }
@@ -145,9 +150,14 @@ impl HeldCause {
     }
 }
 
+fn held_state(next_try: Option<NaiveDateTime>) -> &'static str {
+    if next_try.is_some() { "retrying" } else { "quarantined" }
+}
+
 /// A claim as JSON.
-fn claim_json(claim: &StoredClaim) -> Value {
+fn claim_json(event_id: &str, claim: &StoredClaim) -> Value {
     json!({
+        "event_id": event_id,
         "event_type": claim.event_type,
         "occurred_at": json_time(claim.occurred_at),
         "event_time": json_time(claim.claim.event_time),
@@ -177,10 +187,24 @@ pub fn event_json(id: &str, record: &EventRecord) -> Value {
     };
     let again =
         |one: &Deed| json!({ "at": time(one.done_at), "by": one.done_by, "note": one.note });
+    let claim = record.claim.as_ref().map(|claim| claim_json(id, claim));
+    let discarded = record
+        .decisions
+        .iter()
+        .filter(|made| !matches!(&*made.decision, "corrected" | "unsent"))
+        .map(|made| {
+            let mut object = decision(made);
+            object["discarded_by"] = made.decided_by.as_str().into();
+            object["discarded_at"] = time(made.decided_at).into();
+            object
+        });
     json!({
         "event_id": id,
         "state": state(record),
-        "claim": record.claim.as_ref().map(claim_json),
+        "claim": claim,
+        // A discarded event also has a claim.
+        "applied": claim.as_ref().filter(|_| state(record).starts_with("applied")),
+        "discarded": discarded.collect::<Vec<_>>(),
         "held": record.held.iter().map(HeldBrief::json).collect::<Vec<_>>(),
         "decisions": record.decisions.iter().map(decision).collect::<Vec<_>>(),
         "again": record.again.iter().map(again).collect::<Vec<_>>(),

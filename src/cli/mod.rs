@@ -17,11 +17,13 @@ mod new;
 mod outbox;
 mod packaging;
 mod pause;
+mod purge;
 mod reload;
 mod run;
 mod send;
 mod tables;
 mod try_event;
+mod verify;
 
 use std::io::Write;
 use std::path::PathBuf;
@@ -53,9 +55,9 @@ const LONGEST_FAREWELL: Duration = Duration::from_secs(2);
 #[derive(Parser)]
 #[command(name = "hapax", version, max_term_width = 100)]
 struct Arguments {
-    /// The configuration file
-    #[arg(long, global = true, value_name = "FILE", default_value = "hapax.toml")]
-    config: PathBuf,
+    /// The configuration file (default: hapax.toml)
+    #[arg(long, global = true, value_name = "FILE")]
+    config: Option<PathBuf>,
     #[command(subcommand)]
     command: Command,
 }
@@ -98,6 +100,11 @@ enum Command {
     Resume(pause::PauseArguments),
     /// Say what is known of an event: whether it was applied, when, and whether it is held
     Inspect(inspect::InspectArguments),
+    /// Check hapax's own tables for inconsistent rows
+    Verify(verify::VerifyArguments),
+    /// Delete claims that are past their retention now; `run` does this every minute
+    #[command(hide = true)]
+    Purge,
     /// Apply an event once more that was applied by a wrong statement; what it changed then stays
     ApplyAgain(apply_again::ApplyAgainArguments),
     /// Say what a code means, and what to do: why a message is held, what CMQ answered, how hapax ended
@@ -141,7 +148,9 @@ pub fn main(service: Service) -> ExitCode {
         end_if_unwritable(&panic.to_string());
         eprintln!("{panic}");
     }));
-    let Arguments { config: file, command } = Arguments::parse();
+    let Arguments { config, command } = Arguments::parse();
+    let is_default_file = config.is_none();
+    let file = config.unwrap_or_else(|| "hapax.toml".into());
     let result = match command {
         Command::Init(arguments) => init::init(&file, arguments),
         Command::New(arguments) => new::new(&arguments),
@@ -153,13 +162,15 @@ pub fn main(service: Service) -> ExitCode {
         Command::Migrate => migrate::migrate(&service, &file),
         Command::Check => check::check(&service, &file),
         Command::Try(arguments) => try_event::try_event(&service, &file, &arguments),
-        Command::Drill(arguments) => drill::drill(&service, &file, &arguments),
+        Command::Drill(arguments) => drill::drill(&service, &file, is_default_file, &arguments),
         Command::DrillWorker(arguments) => drill::worker(service, &file, &arguments),
         Command::Held(arguments) => held::held(&service, &file, arguments),
         Command::Outbox(arguments) => outbox::outbox(&file, &arguments),
         Command::Pause(arguments) => pause::pause(&file, &arguments),
         Command::Resume(arguments) => pause::resume(&file, &arguments),
         Command::Inspect(arguments) => inspect::inspect(&file, &arguments),
+        Command::Verify(arguments) => verify::verify(&file, &arguments),
+        Command::Purge => purge::purge(&file),
         Command::ApplyAgain(arguments) => apply_again::apply_again(&service, &file, &arguments),
         Command::Explain(arguments) => explain::explain(&arguments),
         Command::Completions(arguments) => {

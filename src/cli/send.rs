@@ -97,7 +97,7 @@ async fn target(file: &Path, arguments: &SendArguments) -> Result<Target, Failur
     Ok(Target {
         client: Client::new(queue.endpoint.clone(), credentials).map_err(Failure::running)?,
         queue: queue.name_at_endpoint().to_owned(),
-        base64: arguments.base64,
+        base64: arguments.base64 || config.places.legacy.base64_queues.contains(&queue.name),
         watched_bytes: None,
     })
 }

@@ -30,6 +30,17 @@ impl Problem {
 pub struct Places {
     file: PathBuf,
     lines: BTreeMap<String, usize>,
+    /// Kept here because a new field in `Config` would break struct literals in user code.
+    pub(crate) legacy: LegacyOptions,
+}
+
+/// Options that only deprecated keys can set.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct LegacyOptions {
+    /// `database.migrate_at_start = false`
+    pub skips_migrations: bool,
+    /// The queues with `body_encoding = "base64"`.
+    pub base64_queues: Vec<String>,
 }
 
 impl Places {
@@ -67,7 +78,7 @@ impl ConfigError {
 
     /// The file as a whole cannot be used.
     pub fn of_file(file: &Path, reason: String) -> Self {
-        let places = Places { file: file.to_owned(), lines: BTreeMap::new() };
+        let places = Places { file: file.to_owned(), ..Places::default() };
         Self { places, problems: vec![Problem::new("", reason)] }
     }
 }
@@ -85,6 +96,7 @@ impl std::error::Error for ConfigError {}
 pub struct Document<'t> {
     pub places: Places,
     pub problems: Vec<Problem>,
+    text: &'t str,
     values: BTreeMap<String, Spanned<DeValue<'t>>>,
     /// Keys that were asked for.
     known: Vec<&'static str>,
@@ -107,7 +119,7 @@ impl<'t> Document<'t> {
             };
             ConfigError::of_file(file, format!("line {line}: not TOML: {}{hint}", error.message()))
         })?;
-        let mut places = Places { file: file.to_owned(), lines: BTreeMap::new() };
+        let mut places = Places { file: file.to_owned(), ..Places::default() };
         let mut values = BTreeMap::new();
         for (key, mut value) in root.into_inner() {
             let key = key.into_inner().into_owned();
@@ -120,7 +132,27 @@ impl<'t> Document<'t> {
             });
             values.insert(key, value);
         }
-        Ok(Self { places, problems: Vec::new(), values, known: Vec::new() })
+        Ok(Self { places, problems: Vec::new(), text, values, known: Vec::new() })
+    }
+
+    /// Lets `edit` change the tree; it also gets the file's text. A new key is reported at the line
+    /// of its value's span, or at its table if the span is empty.
+    pub fn rewrite<T>(&mut self, edit: impl FnOnce(&mut DeTable<'t>, &str) -> T) -> T {
+        let values = std::mem::take(&mut self.values).into_iter();
+        let mut root: DeTable<'t> =
+            values.map(|(key, value)| (Spanned::new(0..0, key.into()), value)).collect();
+        let result = edit(&mut root, self.text);
+        for (key, mut value) in root {
+            let key = key.into_inner().into_owned();
+            each(&key, &mut value, &mut |key, value| {
+                if !value.span().is_empty() {
+                    let line = || 1 + self.text[..value.span().start].matches('\n').count();
+                    self.places.lines.entry(key.to_owned()).or_insert_with(line);
+                }
+            });
+            self.values.insert(key, value);
+        }
+        result
     }
 
     /// Calls `change` with each text and its key, but for those below `spared`.
@@ -197,7 +229,7 @@ impl<'t> Document<'t> {
 }
 
 /// Calls `visit` with a value and all that is in it.
-fn each<'t>(
+pub fn each<'t>(
     key: &str,
     value: &mut Spanned<DeValue<'t>>,
     visit: &mut dyn FnMut(&str, &mut Spanned<DeValue<'t>>),

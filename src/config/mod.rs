@@ -3,6 +3,7 @@
 
 mod document;
 mod envelopes;
+mod legacy;
 mod read;
 
 use std::collections::{BTreeMap, HashSet};

@@ -1,5 +1,5 @@
 //! From a file to a [`Config`]: `"${NAME}"` stands for a variable of the environment, `"${file:PATH}"` for a file's
-//! text. Nothing else of the environment matters, but for the CMQ credentials where `[credentials]` is missing.
+//! text. Deprecated keys and `HAPAX_*` overrides are translated first, by `legacy`.
 
 use std::collections::hash_map::DefaultHasher;
 use std::hash::{Hash, Hasher};
@@ -11,6 +11,7 @@ use secrecy::{ExposeSecret, SecretString};
 use serde::Deserialize;
 
 use super::document::{ConfigError, Document, Problem};
+use super::legacy::{self, Override};
 use super::{Config, Database, Log, usual_pool_size};
 use crate::applier::{DeclaredApplier, DeclaredApplierSpec, Registry};
 use crate::cmq::{CredentialSource, Credentials};
@@ -61,7 +62,8 @@ impl Config {
             let reason = format!("it cannot be read: {error}; name another file with --config, or let `hapax dev` write one");
             ConfigError::of_file(file, reason)
         })?;
-        Self::parse(file, &text, |name| std::env::var(name).ok())
+        let overrides = Override::from_environment();
+        Self::parse_with(file, &text, |name| std::env::var(name).ok(), &overrides)
     }
 
     /// As [`Self::load`], from text and variables that are given.
@@ -73,20 +75,32 @@ impl Config {
         text: &str,
         variable: impl Fn(&str) -> Option<String>,
     ) -> Result<Self, ConfigError> {
+        Self::parse_with(file, text, variable, &[])
+    }
+
+    fn parse_with(
+        file: &Path,
+        text: &str,
+        variable: impl Fn(&str) -> Option<String>,
+        overrides: &[Override],
+    ) -> Result<Self, ConfigError> {
         let mut document = Document::parse(file, text)?;
-        let Filled { unset, notes, files: secret_files } = fill_in(&mut document, &variable);
+        let Filled { unset, mut notes, files: secret_files } = fill_in(&mut document, &variable);
         let (of_credentials, unset): (Vec<_>, Vec<_>) =
             unset.into_iter().partition(|problem| problem.key.starts_with("credentials"));
         if !unset.is_empty() {
             return Err(ConfigError::new(document.places, unset));
         }
+        let (warnings, settings) = legacy::translate(&mut document, overrides, &variable);
+        notes.extend(warnings);
         let config = read(&mut document, of_credentials);
         document.finish();
         let Document { places, problems, .. } = document;
-        let config = match config {
+        let mut config = match config {
             Some(config) if problems.is_empty() => Self { places, notes, secret_files, ..config },
             _ => return Err(ConfigError::new(places, problems)),
         };
+        settings.apply(&mut config);
         let config = Self { queues: config.queues_for(&Registry::default()), ..config };
         match config.problems() {
             problems if problems.is_empty() => Ok(config),

@@ -38,15 +38,26 @@ pub struct DrillArguments {
     json: bool,
 }
 
-pub fn drill(service: &Service, file: &Path, arguments: &DrillArguments) -> Result<(), Failure> {
+pub fn drill(
+    service: &Service,
+    file: &Path,
+    is_default_file: bool,
+    arguments: &DrillArguments,
+) -> Result<(), Failure> {
     if let Some(events) = &arguments.events {
         return drill_own(service, &load(file)?, events, arguments.schema.as_deref());
     }
     // The emulator is told to lose answers, which actix takes for errors.
     let _log = logging::set_up(&Log { filter: "hapax=warn".into(), ..quiet_log() })?;
-    let config = match arguments.embedded {
-        true => None,
-        false => Some(load(file)?),
+    let config = if arguments.embedded {
+        None
+    } else if is_default_file && matches!(file.try_exists(), Ok(false)) {
+        if !arguments.json {
+            println!("{} not found; using a temporary SQLite database", file.display());
+        }
+        None
+    } else {
+        Some(load(file)?)
     };
     let is_wanted = |drill: &Drill| {
         arguments.only.as_ref().is_none_or(|text| drill.name.contains(text.as_str()))

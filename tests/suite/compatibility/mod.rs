@@ -8,6 +8,7 @@ mod exposed_types;
 mod fixture;
 mod interfaces;
 mod keys;
+mod legacy;
 mod migrations;
 mod old_database;
 mod rust_api;
