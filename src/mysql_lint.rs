@@ -8,7 +8,7 @@ use diesel::sql_types::{Nullable, Text};
 use diesel::{QueryableByName, RunQueryDsl};
 
 use crate::config::{Config, Problem};
-use crate::sql::{Dialect, Routine, Statement, Table};
+use crate::sql::{Routine, Statement, Table};
 use crate::store::{Store, TransactionError};
 
 /// The most procedures that are read for one statement.
@@ -22,12 +22,16 @@ pub fn warnings(store: &Store, config: &Config) -> Vec<Problem> {
     }
     for (index, applier) in config.appliers.iter().enumerate() {
         for (number, statement) in (1..).zip(applier.statements()) {
-            let sql = statement.sql(|_| "NULL".into());
-            let Ok(statement) = &Statement::parse(&sql, Dialect::Mysql) else { continue };
             let found = procedures(store, statement).into_iter().chain(quotes(store, statement));
             problems.extend(found.map(|text| {
                 Problem::new(format!("applier[{index}].sql"), format!("statement {number} {text}"))
             }));
+        }
+        for (emit, query) in applier.queries() {
+            let key = format!("applier[{index}].emit[{emit}].sql");
+            problems.extend(
+                quotes(store, query).map(|text| Problem::new(key, format!("the query {text}"))),
+            );
         }
     }
     problems

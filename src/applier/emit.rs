@@ -7,13 +7,15 @@ use serde::Deserialize;
 use serde::de::IgnoredAny;
 use serde_json::Value as Template;
 
-use super::parameter::{Parameter, ParameterSpec, values};
-use super::prepared::Prepared;
+use super::input::DeclaredStep;
+use super::parameter::{Parameter, ParameterSpec};
+use super::prepared::{Part, Prepared};
 use super::time::Storage;
 use super::{Error, RawEvent};
 use crate::event::json::{Json, Node};
 use crate::event::{MAX_EVENT_TYPE_BYTES, check_key};
-use crate::store::{DbConnection, Kind, Script, Statement, Step};
+use crate::sql::Statement;
+use crate::store::{DbConnection, Kind, Step};
 
 /// `[[applier.emit]]` as it is written.
 #[derive(Debug, Clone, Deserialize)]
@@ -47,7 +49,7 @@ enum Body {
     /// JSON text with gaps.
     Filled(Vec<Piece>),
     /// One row is one message.
-    Query(Query),
+    Query(Box<Query>),
 }
 
 enum Piece {
@@ -57,12 +59,9 @@ enum Piece {
 }
 
 struct Query {
-    script: Script,
+    declared: DeclaredStep,
     /// The query for what is sent of it, to be read by the database before there are events.
-    sent: Script,
-    /// Whether its rows come in the same order whenever it is asked.
-    is_ordered: bool,
-    parameters: Vec<Parameter>,
+    sent: Step,
 }
 
 impl Emit {
@@ -79,7 +78,7 @@ impl Emit {
             check_key("event type", event_type, MAX_EVENT_TYPE_BYTES)
                 .map_err(|error| ("event_type", error.0))?;
         }
-        let parameter = |name: &str| Parameter::new(name, parameters.get(name), false);
+        let parameter = |name: &str| Parameter::new(name, parameters.get(name));
         let body = match (spec.body, spec.sql) {
             (None, None) => Body::Payload,
             (Some(template), None) => {
@@ -88,7 +87,7 @@ impl Emit {
                 Body::Filled(pieces)
             }
             (None, Some(sql)) => {
-                let statement = Statement::parse(&sql, database.rules)
+                let statement = Statement::parse(&sql, database.dialect)
                     .map_err(|error| ("sql", error.to_string()))?;
                 if !statement.returns_rows() || statement.is_of_batch() {
                     return Err((
@@ -96,19 +95,13 @@ impl Emit {
                         "it must be a SELECT for one event, with a column body".into(),
                     ));
                 }
-                let is_ordered = statement.is_ordered();
-                let names: Vec<String> = statement.named().map(str::to_owned).collect();
-                let parameters = names.iter().map(|name| parameter(name)).collect();
                 let query = statement.sql(|name| format!(":{name}"));
                 let query = format!("SELECT body FROM ({query}\n) AS hapax");
-                let sent = Statement::parse(&query, database.rules)
+                let sent = Statement::parse(&query, database.dialect)
                     .map_err(|error| ("sql", error.to_string()))?;
-                let script = |statement| Script {
-                    steps: vec![Step { statement, rows: None, number: 1 }],
-                    parameters: names.clone(),
-                };
-                let (script, sent) = (script(statement), script(sent));
-                Body::Query(Query { script, sent, is_ordered, parameters })
+                let step = |statement| Step { statement, rows: None, number: 1, repeats: false };
+                let declared = DeclaredStep::new(step(statement), None, parameters);
+                Body::Query(Box::new(Query { declared, sent: step(sent) }))
             }
             (Some(_), Some(_)) => return Err(("body", "give body or sql, not both".into())),
         };
@@ -116,12 +109,15 @@ impl Emit {
         Ok(Self { target: spec.target, place: 0, event_type: spec.event_type, body, ordering_key })
     }
 
-    /// The query, if the database is asked what to send.
-    pub fn script(&self) -> Option<&Script> {
-        match &self.body {
-            Body::Query(query) => Some(&query.script),
-            Body::Payload | Body::Filled(_) => None,
-        }
+    pub fn query(&self) -> Option<&Statement> {
+        let Body::Query(query) = &self.body else { return None };
+        Some(&query.declared.step.statement)
+    }
+
+    /// Prepares the query. The result is empty if there is none.
+    pub fn prepare(&self, tx: &mut DbConnection) -> QueryResult<Prepared> {
+        let Body::Query(query) = &self.body else { return Ok(Prepared::default()) };
+        Ok(Prepared::new(tx, std::slice::from_ref(&query.declared))?.allowing_fractions())
     }
 
     /// Lets the database read the query, and find the column that is sent.
@@ -130,7 +126,7 @@ impl Emit {
     /// What it says against it.
     pub fn check(&self, tx: &mut DbConnection) -> QueryResult<()> {
         match &self.body {
-            Body::Query(query) => Prepared::new(tx, &query.sent).map(drop),
+            Body::Query(query) => tx.database().plan(std::slice::from_ref(&query.sent)).map(drop),
             Body::Payload | Body::Filled(_) => Ok(()),
         }
     }
@@ -140,7 +136,9 @@ impl Emit {
         let mut found: Vec<_> = match &self.body {
             Body::Payload => Vec::new(),
             Body::Filled(pieces) => pieces.iter().filter_map(Piece::parameter).collect(),
-            Body::Query(query) => query.script.parameters.iter().zip(&query.parameters).collect(),
+            Body::Query(query) => {
+                query.declared.inputs.iter().map(|input| (&input.name, &input.parameter)).collect()
+            }
         };
         found.extend(self.ordering_key.as_ref().and_then(Piece::parameter));
         found
@@ -185,13 +183,13 @@ impl Query {
         prepared: &Prepared,
         storage: Storage,
     ) -> Result<Vec<String>, Error> {
-        let parameters = (&self.script.parameters[..], &self.parameters[..]);
-        let values =
-            values(tx, parameters, std::slice::from_ref(prepared), storage, (event, payload))
-                .map_err(Error::reject)?;
-        let types = prepared.plan.types.first().map_or(&[][..], Vec::as_slice);
-        let bodies = tx.database().bodies(&prepared.script, types, &values)?;
-        if bodies.len() > 1 && !self.is_ordered {
+        let values = prepared.values(event, payload, storage).map_err(Error::reject)?;
+        let [Part::Each(plan, _)] = &prepared.parts[..] else {
+            unreachable!("the query is one statement without :batch")
+        };
+        let bodies =
+            tx.database().bodies(&plan.steps[0].statement, &plan.targets[0], &values[0].values)?;
+        if bodies.len() > 1 && !self.declared.step.statement.is_ordered() {
             return Err(Error::reject(format!(
                 "the query of a message gave {} rows and has no ORDER BY: their place is in their keys, and has to be the \
                  same whenever the event comes",
@@ -300,7 +298,7 @@ mod tests {
 
     fn filled(template: &str) -> String {
         let mut pieces = vec![Piece::Text(String::new())];
-        let parameter = |name: &str| Parameter::new(name, None, false);
+        let parameter = |name: &str| Parameter::new(name, None);
         fill(&serde_json::from_str(template).unwrap(), &parameter, &mut pieces);
         let text = |piece: &Piece| match piece {
             Piece::Text(text) => text.clone(),

@@ -1,11 +1,15 @@
 //! What is done with an event: functions and [`Applier`]s in Rust, and appliers that are declared in the
 //! configuration as SQL.
 
+mod convert;
 mod declared;
 mod emit;
+mod input;
+mod number;
 mod parameter;
 mod prepared;
 mod registry;
+mod rejection;
 mod time;
 
 use std::ops::Deref;

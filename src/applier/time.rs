@@ -3,16 +3,23 @@
 use chrono::{DateTime, Datelike, FixedOffset, NaiveDateTime, NaiveTime, Timelike, Utc};
 
 use crate::event::{TimeError, TimeFormat, Timestamp, Zone};
-use crate::store::{Kind, TIME_FORMAT, TimeType, TimeUse, Value};
+use crate::sql::Dialect;
+use crate::store::{Kind, TIME_FORMAT, TimeType, Value};
 
-/// The use of a parameter that is declared as a time.
-pub const INSTANT: TimeUse = TimeUse { time_type: TimeType::Instant, is_conditional: false };
+/// How a statement uses a time.
+#[derive(Debug, Clone, Copy)]
+pub struct Use {
+    pub time_type: TimeType,
+    /// Whether the statement may replace the value first, as in `NULLIF(:value, 0)`.
+    pub is_conditional: bool,
+}
 
-/// How an applier's database stores times.
+/// How an applier's database stores values.
 #[derive(Debug, Clone, Copy)]
 pub struct Storage {
     /// `database.time_zone`.
     pub zone: Option<Zone>,
+    pub dialect: Dialect,
     /// Whether the database has date and time types. SQLite stores any value as it is given.
     has_time_types: bool,
     /// Whether it accepts a time with an offset for every time type.
@@ -23,7 +30,7 @@ impl Storage {
     pub fn of(database: &Kind) -> Self {
         let (has_time_types, reads_offsets) =
             (database.has_time_types, database.reads_time_offsets);
-        Self { zone: None, has_time_types, reads_offsets }
+        Self { zone: None, dialect: database.dialect, has_time_types, reads_offsets }
     }
 
     pub fn zones(self, payload: Zone) -> Zones {
@@ -63,17 +70,11 @@ impl Zones {
     }
 }
 
-/// The setting that gives the format of the parameter `name`.
-pub fn format_setting(name: &str) -> String {
-    let quote = if name.contains('.') { "\"" } else { "" };
-    format!("parameters.{quote}{name}{quote}.time_format")
-}
-
 /// `value` in the form that the database reads exactly as the type of `target`.
 pub fn for_column<'a>(
     value: &Value<'a>,
     format: TimeFormat,
-    target: TimeUse,
+    target: Use,
     zones: Zones,
 ) -> Result<Value<'a>, TimeError> {
     let text = match value {
@@ -83,10 +84,13 @@ pub fn for_column<'a>(
         Value::Decimal(digits) => digits,
         Value::Integer(number) => &number.to_string(),
         Value::Boolean(_) => return Err(TimeError::WrongType("a boolean")),
-        Value::Json(_) => return Err(TimeError::WrongType("an array or an object")),
+        Value::Json(_) | Value::Array(_) => {
+            return Err(TimeError::WrongType("an array or an object"));
+        }
         Value::Bytes(_) => return Err(TimeError::WrongType("binary data")),
     };
-    if is_placeholder(text, target) {
+    // These stand for "no time", and the statement tests for them.
+    if target.is_conditional && (is_blank(text) || text == "-1") {
         return Ok(value.clone());
     }
     match Timestamp::parse(text, format) {
@@ -97,27 +101,34 @@ pub fn for_column<'a>(
     }
 }
 
-/// Whether `text` stands for "no time": MySQL's zero date, or a value that the statement tests for.
-fn is_placeholder(text: &str, target: TimeUse) -> bool {
-    let is_blank = !text.contains(|c| matches!(c, '1'..='9'));
-    is_blank && text.starts_with("0000-00-00")
-        || target.is_conditional && (is_blank || text == "-1")
+fn is_blank(text: &str) -> bool {
+    !text.contains(|c| matches!(c, '1'..='9'))
+}
+
+/// Whether `text` is MySQL's value for "no date".
+pub fn is_zero_date(text: &str) -> bool {
+    text.starts_with("0000-00-00") && is_blank(text)
+}
+
+/// Whether the part after the hours has an offset or a zone name, which the database would drop.
+fn names_zone(time: &str) -> bool {
+    let words = time.split(|c: char| !c.is_ascii_alphabetic()).filter(|word| !word.is_empty());
+    let is_half = |word: &str| ["am", "pm"].iter().any(|half| word.eq_ignore_ascii_case(half));
+    time.contains(['+', '-']) || words.into_iter().any(|word| !is_half(word))
 }
 
 /// `07:30`, `073000`, or a duration such as `-100:00:00`, which MySQL's TIME also holds.
 fn is_time_of_day(value: &Value<'_>) -> bool {
     let Value::Text(text) = value else { return false };
     match text.split_once(':') {
-        Some((hours, _)) => hours.split_whitespace().all(|part| part.parse::<i16>().is_ok()),
+        Some((hours, rest)) => {
+            !names_zone(rest) && hours.split_whitespace().all(|part| part.parse::<i16>().is_ok())
+        }
         None => text.len() == 6 && NaiveTime::parse_from_str(text, "%H%M%S").is_ok(),
     }
 }
 
-fn render(
-    timestamp: Timestamp,
-    target: TimeUse,
-    zones: Zones,
-) -> Result<Value<'static>, TimeError> {
+fn render(timestamp: Timestamp, target: Use, zones: Zones) -> Result<Value<'static>, TimeError> {
     let local: NaiveDateTime = match (target.time_type, timestamp) {
         (TimeType::SessionInstant(session), _) => {
             let local = session.local(zones.in_database(timestamp)?.to_utc()).naive_local();

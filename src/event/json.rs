@@ -94,7 +94,7 @@ pub fn parse(text: &str) -> Result<Json<'_>, Malformed> {
 }
 
 /// `text` as a JSON string.
-pub(super) fn quote(text: &str) -> String {
+pub fn quote(text: &str) -> String {
     serde_json::to_string(text).expect("a string can always be serialized")
 }
 

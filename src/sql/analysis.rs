@@ -16,7 +16,7 @@ const BASE_STACK: usize = 32 << 20;
 /// `a + b + …` gives a tree as deep as the chain is long, which `sqlparser` does not limit.
 const STACK_PER_TOKEN: usize = 16 << 10;
 
-/// Parameters are identified by the index of their occurrence, which survives renaming.
+/// Parameters are identified by the index of their occurrence.
 #[derive(Debug, Default)]
 pub struct Analysis {
     pub parse_error: Option<String>,

@@ -84,7 +84,7 @@ pub struct Statement {
     pieces: Vec<Piece>,
     dialect: Dialect,
     verb: Verb,
-    /// Without trivia. Parameters keep their original names here.
+    /// Without trivia.
     pub(super) tokens: Arc<[Token]>,
     pub(super) analysis: Arc<Analysis>,
 }
@@ -132,15 +132,6 @@ impl Statement {
         self.pieces.iter().filter_map(Piece::parameter)
     }
 
-    /// Calls `new_name` for each entry of [`Self::named`], and renames it if a name is returned.
-    pub fn rename(&mut self, mut new_name: impl FnMut(&str) -> Option<String>) {
-        for piece in &mut self.pieces {
-            if let Some(name) = piece.parameter().and_then(&mut new_name) {
-                *piece = Piece::Parameter(name);
-            }
-        }
-    }
-
     /// The text, with each parameter replaced by the result of `replace`.
     pub fn sql(&self, mut replace: impl FnMut(&str) -> String) -> String {
         let text = |piece: &Piece| match piece {
@@ -148,6 +139,17 @@ impl Statement {
             Piece::Parameter(name) => format!(" {} ", replace(name)),
         };
         self.pieces.iter().map(text).collect()
+    }
+
+    /// Like [`Self::sql`], but `replace` receives the index of the occurrence.
+    pub fn sql_by_position(&self, mut replace: impl FnMut(usize) -> String) -> String {
+        let mut indexes = 0..;
+        self.sql(|_| indexes.next().map(&mut replace).unwrap_or_default())
+    }
+
+    /// Whether it has a division, whose result depends on the types of the operands.
+    pub fn divides(&self) -> bool {
+        self.tokens.iter().any(|token| token.is("/|%"))
     }
 
     /// What the statement does, not counting its WITH clause.

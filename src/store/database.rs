@@ -14,9 +14,10 @@ use super::claim::{EventKey, KeptPayload, KnownClaim, NewClaim, StoredClaim};
 use super::held::NewHeldMessage;
 use super::outbox::NewOutboxMessage;
 use super::script::Scripts;
-use super::statement::{Statement, Value};
 use super::time_zone::ZoneSample;
+use super::value::Value;
 use crate::event::Zone;
+use crate::sql::Statement;
 
 /// A connection to a database of some kind.
 pub trait Database: Scripts {

@@ -19,7 +19,7 @@ use diesel::result::ConnectionError;
 
 use super::database::Database;
 use super::session::depth;
-use super::statement::Rules;
+use crate::sql::Dialect;
 
 /// How URLs begin, each with the crate's feature that builds its database.
 pub const SCHEMES: &[(&str, &str)] = &[
@@ -45,10 +45,8 @@ pub static KINDS: &[&Kind] = &[
 pub struct Kind {
     /// The crate's feature that builds it.
     pub feature: &'static str,
-    /// The lexical rules of its SQL.
-    pub rules: Rules,
-    /// Whether it says which types a statement's parameters have, and refuses a value that does not fit.
-    pub tells_types: bool,
+    /// Its SQL dialect.
+    pub dialect: Dialect,
     /// Whether it has date and time types.
     pub has_time_types: bool,
     /// Whether it accepts a time with a UTC offset for each of these types.
@@ -80,7 +78,7 @@ pub struct Kind {
 impl Kind {
     /// What stands around a name.
     pub fn quote(&self) -> char {
-        if self.rules.backticks { '`' } else { '"' }
+        if self.dialect != Dialect::Postgres { '`' } else { '"' }
     }
 }
 

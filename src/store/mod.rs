@@ -2,8 +2,11 @@
 //! errors mean. Knows neither CMQ nor how events are written.
 
 mod activity;
+mod bound;
 mod carry_over;
+mod catalog;
 mod claim;
+mod column;
 mod database;
 mod databases;
 mod event_type;
@@ -18,16 +21,16 @@ mod schema;
 mod scratch;
 mod script;
 mod session;
-mod statement;
-mod time_column;
 mod time_zone;
 mod url;
+mod value;
 
 pub use activity::{Action, Deed, deeds_with, last_deeds, write_down};
 pub use claim::{
     Claim, EventKey, HASH_BYTES, Hash, KnownClaim, NewClaim, StoredClaim, claim, event_type_number,
     forget_claim, forget_payloads, keep_payloads,
 };
+pub use column::{ColumnType, Repertoire, Target, TimeType};
 pub use database::{Column, DatedClaim, ErrorClass, Frame, NotCommitted};
 pub use databases::{Connection, DbConnection, KINDS, Kind};
 pub use event_type::{
@@ -55,14 +58,11 @@ pub use paused::{Subject, pause, paused, paused_targets, resume};
 pub use pool::{Store, StoreError, TransactionError};
 pub use queue::{record_id_settings, recorded_id_settings};
 pub use scratch::Scratch;
-pub use script::{Failure, Holds, Plan, Script, Shown, Step};
+pub use script::{Failure, Plan, Shown, Step, StepValues};
 pub use session::{Abort, Aborted, DatabaseError, overhear, still_open};
-pub use statement::{
-    BATCH, Rules, Statement, StatementError, TIME_FORMAT, Value, Verb, names_schema,
-};
-pub use time_column::{TimeType, TimeUse};
 pub use time_zone::unsupported_time_zone;
 pub use url::{DatabaseUrl, DatabaseUrlError};
+pub use value::{TIME_FORMAT, Value, is_double};
 
 use crate::event::Zone;
 

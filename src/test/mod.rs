@@ -50,9 +50,10 @@ use crate::config::Config;
 use crate::event::{Content, Envelope, Event, Malformed};
 use crate::outbox::Outlet;
 use crate::service::Service;
+use crate::sql::names_schema;
 use crate::store::{
     DatabaseUrl, Failure, HoldReason, OutboxFilter, OutboxMessage, Scratch, Store, list_outgoing,
-    migrate, names_schema, outgoing, overhear,
+    migrate, outgoing, overhear,
 };
 use tables::{Own, State};
 

@@ -480,7 +480,7 @@ async fn trying_an_event_shows_what_it_would_do(kind: Kind) {
         (points("evt-1", 7, 5), "statement 1 changed 0 rows instead of 1"),
         (points("evt-1", 1, 5).replace("\"points\"", "\"p\""), "the payload has no /points"),
         (points("evt-1", 1, 5).replace("awarded", "burnt"), "no [[applier]] has event_type"),
-        ("{}".to_owned(), "this is no event"),
+        ("{}".to_owned(), "/event_type is missing"),
     ] {
         let (code, output, errors) = try_event(body);
         assert!(code == 1 && errors.contains(reason), "{output}{errors} should say {reason:?}");
@@ -608,7 +608,7 @@ async fn what_does_not_fit_is_refused_and_not_bent(kind: Kind) {
                 "CREATE TABLE f (raw bytea)",
                 "INSERT INTO f VALUES (:b)",
                 r#"{"b":"hello123"}"#,
-                false,
+                true,
             ),
         ]),
         Kind::Mysql => cases.extend([
@@ -699,15 +699,17 @@ async fn values_are_compared_as_their_columns_are(kind: Kind) {
         "CREATE TABLE card (number VARCHAR(9), points BIGINT); CREATE TABLE book (customer BIGINT);
          INSERT INTO card VALUES ('0012', 0)",
     );
-    let both = "WITH b AS (SELECT 1 FROM book WHERE customer = :customer) SELECT * FROM card WHERE number = :customer";
+    let both = "UPDATE card SET points = 1 WHERE number = :customer AND NOT EXISTS (SELECT 1 FROM book WHERE customer = :customer)";
     let both = self::application(&database, both);
-    assert_eq!(applied(&database, &both, &[r#"{"customer":12}"#]), 0);
+    assert_eq!(applied(&database, &both, &[r#"{"customer":12}"#]), 1);
+    assert_eq!(database.number("SELECT points FROM card"), 0);
     // Where the text is only kept, nothing can be mistaken.
     let kept = "INSERT INTO card (number, points) VALUES (:customer, :customer)";
     let kept = self::application(&database, kept);
     assert_eq!(applied(&database, &kept, &[r#"{"customer":12}"#]), 1);
     assert_eq!(applied(&database, &kept, &[r#"{"customer":"12"}"#]), 1);
-    assert_eq!(applied(&database, &kept, &[r#"{"customer":"0012"}"#]), 0);
+    assert_eq!(applied(&database, &kept, &[r#"{"customer":"0012"}"#]), 1);
+    assert_eq!(database.number("SELECT max(points) FROM card WHERE number = '0012'"), 12);
     // A limit that is kept as a text, too, is still a number.
     database.execute("CREATE TABLE log (told VARCHAR(40))");
     let limited =
@@ -795,7 +797,7 @@ fn the_id_of_another_events_row_is_told() {
             let config = parse_config(&config_text(&database, "http://127.0.0.1:1", &applier));
             let concerns = config.appliers[0].concerns();
             let is_told =
-                concerns.iter().any(|concern| concern.contains("perhaps none was for this"));
+                concerns.iter().any(|concern| concern.contains("the ID from another event"));
             assert_eq!(is_told, !is_right, "{statements:?}: {concerns:?}");
         }
     }

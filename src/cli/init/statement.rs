@@ -9,7 +9,8 @@ use super::values::{Scalar, ValueType, Values, pointer_to};
 use crate::applier::OF_THE_EVENT;
 use crate::cli::tables::printable;
 use crate::event::Event;
-use crate::store::{BATCH, Column, Kind};
+use crate::sql::BATCH;
+use crate::store::{Column, Kind};
 
 /// Leaves room for a suffix within PostgreSQL's limit of 63 bytes.
 const MAX_NAME_BYTES: usize = 58;

@@ -117,16 +117,14 @@ fn verbs() {
 }
 
 #[test]
-fn text_is_unchanged_and_analysis_survives_renaming() {
-    let mut statement =
-        parse("update a /* é */ SET b=b+:x, c=\"d\" # e\nWHERE id=:id; -- f", Mysql);
-    statement.rename(|name| Some(format!("{name}#1")));
+fn text_is_unchanged_apart_from_parameters() {
+    let statement = parse("update a /* é */ SET b=b+:x, c=\"d\" # e\nWHERE id=:id; -- f", Mysql);
     assert_eq!(
         statement.sql(str::to_owned),
-        "update a /* é */ SET b=b+ x#1 , c=\"d\" # e\nWHERE id= id#1 "
+        "update a /* é */ SET b=b+ x , c=\"d\" # e\nWHERE id= id "
     );
-    assert!(statement.null_propagates("x#1"));
-    assert_eq!(statement.row_key_parameters(), ["id#1"]);
+    assert!(statement.null_propagates("x"));
+    assert_eq!(statement.row_key_parameters(), ["id"]);
     assert_eq!(statement.double_quoted(), ["\"d\""]);
 }
 

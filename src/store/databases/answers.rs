@@ -6,8 +6,6 @@ use chrono::NaiveDateTime;
 use diesel::QueryableByName;
 use diesel::sql_types::{BigInt, Integer, Text, Timestamp};
 
-use crate::store::script::Holds;
-
 #[derive(QueryableByName)]
 pub struct Number {
     #[diesel(sql_type = BigInt)]
@@ -26,28 +24,6 @@ pub struct DueRow {
 pub struct Sentence {
     #[diesel(sql_type = Text)]
     pub sentence: String,
-}
-
-#[derive(QueryableByName)]
-pub struct ColumnOf {
-    #[diesel(sql_type = Text)]
-    pub of_table: String,
-    /// `text`, `number`, `whole` or `integer`; anything else is none of these.
-    #[diesel(sql_type = Text)]
-    pub holds: String,
-}
-
-impl ColumnOf {
-    pub fn read(self) -> (String, Option<Holds>) {
-        let column = match self.holds.as_str() {
-            "text" => Some(Holds::Text),
-            "number" => Some(Holds::Number),
-            "whole" => Some(Holds::Whole),
-            "integer" => Some(Holds::Integer),
-            _ => None,
-        };
-        (self.of_table, column)
-    }
 }
 
 /// Hapax's own tables that it writes to, as a list in SQL.

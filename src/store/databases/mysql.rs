@@ -1,10 +1,13 @@
 //! All that MySQL and MariaDB do differently.
 
+mod block;
 mod connect;
+mod literal;
 mod packet;
 mod script;
 mod sql_mode;
 mod time;
+mod types;
 
 use std::collections::{HashMap, HashSet};
 use std::fmt::Write;
@@ -21,6 +24,8 @@ use diesel_migrations::{EmbeddedMigrations, embed_migrations};
 use super::answers::{DueRow, Number, OWN_TABLES, Sentence, Time};
 use super::{DbConnection, Kind};
 use crate::event::{Zone, hex};
+use crate::sql::{Dialect, Statement};
+use crate::store::bound::Bound;
 use crate::store::claim::{EventKey, Hash, KeptPayload, KnownClaim, NewClaim, StoredClaim};
 use crate::store::database::{
     Claimed, Column, Database, DatedClaim, ErrorClass, Frame, NotCommitted,
@@ -29,25 +34,13 @@ use crate::store::held::NewHeldMessage;
 use crate::store::outbox::NewOutboxMessage;
 use crate::store::schema::{held_message, processed_event_payload};
 use crate::store::session::at_primary;
-use crate::store::statement::{Rules, Statement, Value};
 use crate::store::time_zone::ZoneSample;
+use crate::store::value::Value;
 
 /// MySQL and MariaDB.
 pub const KIND: Kind = Kind {
     feature: "mysql",
-    rules: Rules {
-        dollar_quotes: false,
-        backslash_escapes: true,
-        escape_strings: false,
-        nested_comments: false,
-        hash_comments: true,
-        backticks: true,
-        brackets: false,
-        question_marks: true,
-        session_variables: true,
-        other_parameters: false,
-    },
-    tells_types: false,
+    dialect: Dialect::Mysql,
     has_time_types: true,
     reads_time_offsets: false,
     counts_upserts_twice: true,
@@ -266,7 +259,7 @@ impl Database for MysqlConnection {
     }
 
     fn run_over(&mut self, statement: &Statement, batch: &Value<'_>) -> QueryResult<usize> {
-        statement.bind(|_| batch).execute(self)
+        Bound::new(statement, std::iter::repeat(batch)).execute(self)
     }
 
     /// By the error's number, for which the server is asked: many have the SQLSTATE HY000. `SHOW ERRORS` would

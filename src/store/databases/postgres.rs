@@ -1,8 +1,11 @@
 //! All that PostgreSQL does differently.
 
+mod block;
+mod literal;
 mod script;
 mod text;
 mod time;
+mod types;
 
 use std::collections::{HashMap, HashSet};
 use std::path::Path;
@@ -25,6 +28,8 @@ use diesel_migrations::{EmbeddedMigrations, embed_migrations};
 use super::answers::{DueRow, Number, OWN_TABLES, Sentence, Time};
 use super::{DbConnection, Kind};
 use crate::event::Zone;
+use crate::sql::{Dialect, Statement};
+use crate::store::bound::Bound;
 use crate::store::claim::{EventKey, Hash, KeptPayload, KnownClaim, NewClaim, StoredClaim};
 use crate::store::database::{
     Claimed, Column, Database, DatedClaim, ErrorClass, Frame, NotCommitted,
@@ -33,8 +38,8 @@ use crate::store::held::NewHeldMessage;
 use crate::store::held::text::unescape;
 use crate::store::outbox::{Emission, NewOutboxMessage};
 use crate::store::schema::{held_message, processed_event_payload};
-use crate::store::statement::{Rules, Statement, Value};
 use crate::store::time_zone::ZoneSample;
+use crate::store::value::Value;
 
 /// Where the URL does not say otherwise, a server that has gone without a word is noticed within half a minute.
 const TIME_LIMITS: &[(&str, u32)] = &[
@@ -48,19 +53,7 @@ const TIME_LIMITS: &[(&str, u32)] = &[
 /// PostgreSQL.
 pub const KIND: Kind = Kind {
     feature: "postgres",
-    rules: Rules {
-        dollar_quotes: true,
-        backslash_escapes: false,
-        escape_strings: true,
-        nested_comments: true,
-        hash_comments: false,
-        backticks: false,
-        brackets: false,
-        question_marks: false,
-        session_variables: false,
-        other_parameters: false,
-    },
-    tells_types: true,
+    dialect: Dialect::Postgres,
     has_time_types: true,
     reads_time_offsets: true,
     counts_upserts_twice: false,
@@ -267,7 +260,7 @@ impl Database for PgConnection {
     }
 
     fn run_over(&mut self, statement: &Statement, batch: &Value<'_>) -> QueryResult<usize> {
-        statement.bind(|_| batch).execute(self)
+        Bound::new(statement, std::iter::repeat(batch)).execute(self)
     }
 
     fn class_of(&mut self, error: &Error) -> ErrorClass {

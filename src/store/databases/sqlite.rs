@@ -1,7 +1,7 @@
 //! All that SQLite does differently.
 
 mod script;
-mod time;
+mod types;
 
 use chrono::{DateTime, NaiveDateTime, TimeDelta, Utc};
 use diesel::connection::{AnsiTransactionManager, SimpleConnection};
@@ -12,6 +12,8 @@ use diesel_migrations::{EmbeddedMigrations, embed_migrations};
 
 use super::answers::{Number, Sentence};
 use super::{DbConnection, Kind};
+use crate::sql::{Dialect, Statement};
+use crate::store::bound::Bound;
 use crate::store::claim::{EventKey, Hash, KeptPayload, KnownClaim, NewClaim, StoredClaim};
 use crate::store::database::{
     Claimed, Column, Database, DatedClaim, ErrorClass, Frame, NotCommitted,
@@ -20,7 +22,7 @@ use crate::store::held::NewHeldMessage;
 use crate::store::outbox::NewOutboxMessage;
 use crate::store::schema::held_message::{self, self as h};
 use crate::store::schema::{outbox_message as o, processed_event_payload};
-use crate::store::statement::{Rules, Statement, Value};
+use crate::store::value::Value;
 
 /// How long SQLite waits for another process's write, in milliseconds. Within this process writes
 /// take turns before they come here.
@@ -29,19 +31,7 @@ const BUSY_TIMEOUT_MILLIS: u32 = 5_000;
 /// SQLite, bundled.
 pub const KIND: Kind = Kind {
     feature: "sqlite",
-    rules: Rules {
-        dollar_quotes: false,
-        backslash_escapes: false,
-        escape_strings: false,
-        nested_comments: false,
-        hash_comments: false,
-        backticks: true,
-        brackets: true,
-        question_marks: true,
-        session_variables: false,
-        other_parameters: true,
-    },
-    tells_types: false,
+    dialect: Dialect::Sqlite,
     has_time_types: false,
     reads_time_offsets: false,
     counts_upserts_twice: false,
@@ -137,7 +127,7 @@ impl Database for SqliteConnection {
     }
 
     fn run_over(&mut self, statement: &Statement, batch: &Value<'_>) -> QueryResult<usize> {
-        statement.bind(|_| batch).execute(self)
+        Bound::new(statement, std::iter::repeat(batch)).execute(self)
     }
 
     fn class_of(&mut self, error: &Error) -> ErrorClass {

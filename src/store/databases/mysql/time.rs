@@ -1,15 +1,11 @@
-//! Time zones and time columns on MySQL and MariaDB.
+//! Time zones on MySQL and MariaDB.
 
 use diesel::prelude::*;
 use diesel::result::Error;
-use diesel::sql_types::{Nullable, Text};
 
-use super::super::answers::{Number, Sentence};
+use super::super::answers::Number;
 use crate::event::Zone;
 use crate::store::session::at_primary;
-use crate::store::statement::Statement;
-use crate::store::statement::destination::{Destination, Table};
-use crate::store::time_column::{Catalog, TableColumn, TimeType, TimeUse};
 use crate::store::time_zone::{ZoneSample, fallback_offset};
 
 /// The value for `SET time_zone`.
@@ -39,71 +35,6 @@ pub fn sample_default_zone(connection: &mut MysqlConnection) -> QueryResult<Vec<
     .load(connection)
 }
 
-pub fn uses(
-    connection: &mut MysqlConnection,
-    statement: &Statement,
-) -> QueryResult<Vec<Option<TimeUse>>> {
-    let mut catalog = Catalog::default();
-    let uses = statement.uses(super::KIND.rules).into_iter().map(|found| {
-        let Some(found) = found else { return Ok(None) };
-        let column = catalog.column(&found.destination, |table| columns(connection, table))?;
-        let time_type = match (&found.destination, column) {
-            (Destination::TimeFunction, _) => Some(TimeType::DateOrDateTime),
-            (_, Some((_, column))) => time_type(connection, &column)?,
-            (_, None) => None,
-        };
-        Ok(time_type.map(|time_type| TimeUse::of(time_type, &found)))
-    });
-    uses.collect()
-}
-
-/// The time columns that the statement's parameters are converted for.
-pub fn used_columns(
-    connection: &mut MysqlConnection,
-    statement: &Statement,
-) -> QueryResult<Vec<(Table, String)>> {
-    let (mut catalog, mut used) = (Catalog::default(), Vec::new());
-    for found in statement.uses(super::KIND.rules).into_iter().flatten() {
-        let column = catalog.column(&found.destination, |table| columns(connection, table))?;
-        if let Some((table, column)) = column
-            && time_type(connection, &column)?.is_some()
-        {
-            used.push((table.clone(), column.name));
-        }
-    }
-    Ok(used)
-}
-
-/// Invisible columns come last, because an INSERT without a column list skips them.
-fn columns(connection: &mut MysqlConnection, table: &Table) -> QueryResult<Vec<TableColumn>> {
-    diesel::sql_query(
-        "SELECT column_name AS name, data_type AS sql_type FROM information_schema.columns
-         WHERE table_schema = coalesce(?, DATABASE()) AND table_name = ?
-         ORDER BY extra LIKE '%INVISIBLE%', ordinal_position",
-    )
-    .bind::<Nullable<Text>, _>(&table.schema)
-    .bind::<Text, _>(&table.name)
-    .load(connection)
-}
-
-fn time_type(
-    connection: &mut MysqlConnection,
-    column: &TableColumn,
-) -> QueryResult<Option<TimeType>> {
-    Ok(match column.sql_type.as_str() {
-        "date" => Some(TimeType::Date),
-        "time" => Some(TimeType::TimeOfDay),
-        "datetime" => Some(TimeType::DateTime),
-        // The session may use an offset in place of the named zone; they differ for past dates.
-        "timestamp" => {
-            let query = diesel::sql_query("SELECT @@session.time_zone AS sentence");
-            let zone: Sentence = query.get_result(connection)?;
-            Some(TimeType::SessionInstant(parse_zone(&zone.sentence)?))
-        }
-        _ => None,
-    })
-}
-
-fn parse_zone(text: &str) -> QueryResult<Zone> {
+pub fn parse_zone(text: &str) -> QueryResult<Zone> {
     text.parse::<Zone>().map_err(|error| Error::DeserializationError(error.into()))
 }

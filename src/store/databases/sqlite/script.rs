@@ -8,36 +8,20 @@ use diesel::serialize::{IsNull, Output, ToSql};
 use diesel::sql_types::{BigInt, Binary, Bool, Double, Nullable, Text, Untyped};
 use diesel::sqlite::{Sqlite, SqliteConnection};
 
-use super::super::answers::{ColumnOf, Number, Sentence};
-use crate::store::database::ErrorClass;
-use crate::store::script::{Failure, Plan, Script, Scripts, Shown, Step};
-use crate::store::statement::{Bound, Statement, TIME_FORMAT, Value};
-use crate::store::time_column::TimeUse;
-
-/// What columns of a name hold, by its rules for types (<https://www.sqlite.org/datatype3.html>), but for those that mean times,
-/// mostly.
-const COLUMNS: &str = "SELECT s.name AS of_table, CASE WHEN c.type LIKE '%INT%' THEN 'integer'
-    WHEN c.type LIKE '%CHAR%' OR c.type LIKE '%CLOB%' OR c.type LIKE '%TEXT%' THEN 'text'
-    WHEN c.type LIKE '%REAL%' OR c.type LIKE '%FLOA%' OR c.type LIKE '%DOUB%' OR c.type LIKE '%DEC%'
-    OR c.type LIKE '%NUM%' THEN 'number' ELSE '' END AS holds
-    FROM sqlite_schema AS s, pragma_table_info(s.name) AS c
-    WHERE s.type = 'table' AND lower(c.name) = lower(?)";
+use super::super::answers::{Number, Sentence};
+use crate::sql::Statement;
+use crate::store::bound::Bound;
+use crate::store::column::Target;
+use crate::store::script::{Failure, Plan, Scripts, Shown, Step, StepValues};
+use crate::store::value::{TIME_FORMAT, Value, is_double};
 
 impl Scripts for SqliteConnection {
-    fn time_uses(&mut self, statement: &Statement) -> QueryResult<Vec<Option<TimeUse>>> {
-        super::time::uses(self, statement)
-    }
-
-    fn plan(&mut self, script: &Script) -> QueryResult<Plan> {
-        for step in &script.steps {
-            let sql = step.statement.sql(|_| "NULL".to_owned());
-            self.batch_execute(&format!("EXPLAIN {sql}"))?;
+    fn plan(&mut self, steps: &[Step]) -> QueryResult<Plan> {
+        let mut targets = Vec::new();
+        for Step { statement, .. } in steps {
+            self.batch_execute(&format!("EXPLAIN {}", statement.sql(|_| "NULL".to_owned())))?;
+            targets.push(super::types::targets(self, statement)?);
         }
-        let columns = script.columns(|name| {
-            let found: Vec<ColumnOf> =
-                diesel::sql_query(COLUMNS).bind::<Text, _>(name).load(self)?;
-            Ok(found.into_iter().map(ColumnOf::read).collect())
-        })?;
         let version: Number =
             diesel::sql_query("SELECT schema_version AS number FROM pragma_schema_version")
                 .get_result(self)?;
@@ -45,7 +29,7 @@ impl Scripts for SqliteConnection {
             "SELECT schema_version = {} AS number FROM pragma_schema_version",
             version.number
         );
-        Ok(Plan { columns, unchanged, ..Plan::default() })
+        Ok(Plan { steps: steps.to_vec(), targets, unchanged, ..Plan::default() })
     }
 
     /// Nobody else changes them while this transaction may write.
@@ -54,19 +38,14 @@ impl Scripts for SqliteConnection {
         Ok(plan.unchanged.is_empty() || is_current()?.number == 1)
     }
 
-    fn run(
-        &mut self,
-        script: &Script,
-        _: &Plan,
-        events: &[Vec<Value<'_>>],
-    ) -> QueryResult<Vec<Failure>> {
+    fn run(&mut self, plan: &Plan, events: &[&[StepValues<'_>]]) -> QueryResult<Vec<Failure>> {
         // One that fails takes those since the last failure back with it; they are run once more, and then the next.
         let mut failures = Vec::new();
         let (mut done, mut until) = (0, events.len());
         while done < events.len() {
             self.batch_execute("SAVEPOINT hapax_events")?;
             let failed = (done..until).find_map(|event| {
-                let failed = run_one(self, script, &events[event])?;
+                let failed = plan.run_event(self, events[event], execute).transpose()?;
                 Some(failed.map(|(class, reason)| Failure { event, class, reason }))
             });
             match failed.transpose()? {
@@ -88,23 +67,20 @@ impl Scripts for SqliteConnection {
 
     fn show(
         &mut self,
-        script: &Script,
-        step: &Step,
-        _: &[String],
+        statement: &Statement,
+        _: &[Target],
         values: &[Value<'_>],
     ) -> QueryResult<Shown> {
-        let bound = step.statement.bind(|name| &values[script.place(name)]);
-        Ok(Shown { changed: bound.execute(self)?, rows: Vec::new() })
+        Ok(Shown { changed: execute(self, statement, values)?, rows: Vec::new() })
     }
 
     fn bodies(
         &mut self,
-        script: &Script,
-        _: &[String],
+        statement: &Statement,
+        _: &[Target],
         values: &[Value<'_>],
     ) -> QueryResult<Vec<String>> {
-        let bound = script.steps[0].statement.bind(|name| &values[script.place(name)]);
-        let rows: Vec<Sentence> = Bodies(bound).load(self)?;
+        let rows: Vec<Sentence> = Bodies(Bound::new(statement, values)).load(self)?;
         Ok(rows.into_iter().map(|row| row.sentence).collect())
     }
 }
@@ -131,16 +107,12 @@ impl Query for Bodies<'_> {
 
 impl<C> RunQueryDsl<C> for Bodies<'_> {}
 
-/// Why the event failed, if it did.
-fn run_one(
+fn execute(
     connection: &mut SqliteConnection,
-    script: &Script,
+    statement: &Statement,
     values: &[Value<'_>],
-) -> Option<QueryResult<(ErrorClass, String)>> {
-    script.steps.iter().find_map(|step| {
-        let ran = step.statement.bind(|name| &values[script.place(name)]).execute(connection);
-        step.judge(connection, ran).transpose()
-    })
+) -> QueryResult<usize> {
+    Bound::new(statement, values).execute(connection)
 }
 
 impl QueryFragment<Sqlite> for Bound<'_> {
@@ -151,17 +123,13 @@ impl QueryFragment<Sqlite> for Bound<'_> {
             Value::Decimal(digits) if is_double(digits) => {
                 out.push_bind_param::<Nullable<Double>, _>(value)
             }
+            Value::Array(_) => unreachable!("only PostgreSQL has arrays"),
             Value::Bytes(bytes) => out.push_bind_param::<Binary, _>(bytes),
             Value::Null | Value::Decimal(_) | Value::Text(_) | Value::Json(_) | Value::Time(_) => {
                 out.push_bind_param::<Nullable<Text>, _>(value)
             }
         })
     }
-}
-
-/// Whether SQLite, which knows no decimals, can give the same digits back. Others are kept as text.
-fn is_double(digits: &str) -> bool {
-    digits.parse::<f64>().is_ok_and(|number| number.to_string() == digits)
 }
 
 impl ToSql<Nullable<Double>, Sqlite> for Value<'_> {

@@ -5,7 +5,8 @@ use diesel::backend::Backend;
 use diesel::query_builder::{AstPass, QueryId};
 use diesel::result::QueryResult;
 
-use super::{Piece, Statement, Value};
+use super::value::Value;
+use crate::sql::{Piece, Statement};
 
 /// It has no static query id, so diesel keeps it prepared by its text.
 pub struct Bound<'a>(Vec<Part<'a>>);
@@ -15,18 +16,17 @@ enum Part<'a> {
     Value(&'a Value<'a>),
 }
 
-impl Statement {
-    /// With the value that `value_of` gives for each parameter.
-    pub fn bind<'a>(&'a self, value_of: impl Fn(&str) -> &'a Value<'a>) -> Bound<'a> {
+impl<'a> Bound<'a> {
+    /// A statement with one value for each occurrence of a parameter.
+    pub fn new(statement: &'a Statement, values: impl IntoIterator<Item = &'a Value<'a>>) -> Self {
+        let mut values = values.into_iter();
         let part = |piece: &'a Piece| match piece {
             Piece::Text(text) => Part::Text(text),
-            Piece::Parameter(name) => Part::Value(value_of(name)),
+            Piece::Parameter(_) => Part::Value(values.next().expect("each parameter has a value")),
         };
-        Bound(self.pieces.iter().map(part).collect())
+        Self(statement.pieces().iter().map(part).collect())
     }
-}
 
-impl<'a> Bound<'a> {
     /// Writes the text, and lets `push` bind each value.
     pub fn walk<'b, DB: Backend>(
         &'b self,

@@ -1,0 +1,44 @@
+//! The value of `:batch`.
+
+use crate::applier::RawEvent;
+use crate::applier::parameter::OF_THE_EVENT;
+use crate::applier::time::Storage;
+use crate::event::json::{Json, Node};
+use crate::sql::BATCH;
+use crate::store::{ErrorClass, Failure};
+
+/// The events as a JSON array of their payloads, each with its own `event_id`, `event_type`, `occurred_at` and
+/// `message_id`, whatever the payload has by these names.
+pub fn batch(
+    events: &[RawEvent<'_>],
+    payloads: &[Json<'_>],
+    order: &[usize],
+    storage: Storage,
+) -> Result<String, Failure> {
+    let mut text = String::from("[");
+    for event in order {
+        let (context, payload) = (&events[*event], &payloads[*event]);
+        let Node::Object(members) = &payload.node else {
+            let reason = format!("the payload is {}; :{BATCH} takes objects", payload.kind());
+            return Err(Failure { event: *event, class: ErrorClass::Never, reason });
+        };
+        let time = context.occurred_at.map(|time| storage.batch_text(time));
+        let added = [
+            ("event_id", Some(context.event_id)),
+            ("event_type", Some(context.event_type)),
+            ("occurred_at", time.as_deref()),
+            ("message_id", Some(context.message_id)),
+        ];
+        let quoted = |text: &str| serde_json::to_string(text).expect("text can be written");
+        let added = added
+            .into_iter()
+            .map(|(name, value)| format!("\"{name}\":{}", value.map_or("null".to_owned(), quoted)));
+        let own = members.iter().filter(|(name, _)| !OF_THE_EVENT.contains(&name.as_ref()));
+        let own = own.map(|(name, value)| format!("{}:{}", quoted(name), value.text));
+        text.push_str(if text.len() == 1 { "{" } else { ",{" });
+        text.push_str(&added.chain(own).collect::<Vec<_>>().join(","));
+        text.push('}');
+    }
+    text.push(']');
+    Ok(text)
+}

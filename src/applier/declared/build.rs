@@ -1,0 +1,220 @@
+//! Validates an applier's configuration without a database.
+
+use std::collections::BTreeMap;
+use std::sync::Mutex;
+
+use super::spec::{
+    DeclaredApplierError, DeclaredApplierSpec, Rows, RowsOf, StatementSpec, StatementsSpec,
+};
+use super::{DeclaredApplier, KeyPosition, statement_key};
+use crate::applier::emit::{Emit, EmitSpec};
+use crate::applier::input::DeclaredStep;
+use crate::applier::parameter::{OF_THE_EVENT, ParameterSpec};
+use crate::applier::time::Storage;
+use crate::sql::{BATCH, Statement, Verb};
+use crate::store::{Kind, Step};
+
+type Parameters = BTreeMap<String, ParameterSpec>;
+
+fn refuse(key: &str, reason: impl Into<String>) -> DeclaredApplierError {
+    DeclaredApplierError { key: key.to_owned(), reason: reason.into() }
+}
+
+impl DeclaredApplier {
+    /// Parses the statements in the dialect of `database`.
+    ///
+    /// # Errors
+    /// A statement is invalid, or a setting does not match the statements.
+    pub fn new(spec: DeclaredApplierSpec, database: &Kind) -> Result<Self, DeclaredApplierError> {
+        if spec.event_type.is_empty() {
+            return Err(refuse("event_type", "it is empty"));
+        }
+        let steps = steps(spec.sql, spec.rows, &spec.parameters, database)?;
+        let has_calls = steps.iter().any(|it| it.step.statement.verb() == Verb::Call);
+        let applier = Self {
+            event_type: spec.event_type,
+            row_key: row_key(&steps),
+            steps,
+            emits: emits(spec.emit, &spec.parameters, database)?,
+            may_commit: has_calls && database.procedures_commit,
+            storage: Storage::of(database),
+            prepared: Mutex::default(),
+        };
+        for (name, parameter) in &spec.parameters {
+            applier
+                .check_parameter(name, parameter)
+                .map_err(|reason| refuse(&format!("parameters.{name}"), reason))?;
+        }
+        Ok(applier)
+    }
+
+    fn check_parameter(&self, name: &str, spec: &ParameterSpec) -> Result<(), String> {
+        let only_optional = ParameterSpec { optional: true, ..ParameterSpec::default() };
+        let is_optional_time = name == "occurred_at" && *spec == only_optional;
+        if OF_THE_EVENT.contains(&name) && spec.pointer.is_none() && !is_optional_time {
+            return Err(format!(
+                "it is the event's own value and takes no settings; to use the payload field of \
+                 that name, add pointer = \"/{name}\""
+            ));
+        }
+        let inputs = self.steps.iter().flat_map(DeclaredStep::all_inputs).map(|input| &input.name);
+        let sent = self.emits.iter().flat_map(Emit::parameters).map(|(name, _)| name);
+        if !inputs.chain(sent).any(|used| used == name) {
+            return Err(
+                "no statement uses it; remove it, or write it as :name in a statement".into()
+            );
+        }
+        if spec.optional && self.statements().any(|statement| statement.null_propagates(name)) {
+            return Err(format!(
+                "a calculation with NULL gives NULL, so an event without {name} would erase the \
+                 result; write coalesce(:{name}, 0)"
+            ));
+        }
+        Ok(())
+    }
+}
+
+fn steps(
+    sql: StatementsSpec,
+    default_rows: Option<Rows>,
+    parameters: &Parameters,
+    database: &Kind,
+) -> Result<Vec<DeclaredStep>, DeclaredApplierError> {
+    let specs = match sql {
+        StatementsSpec::Several(specs) => specs,
+        StatementsSpec::One(StatementSpec::Text(sql)) => {
+            vec![StatementSpec::Table { sql, rows: default_rows, for_each: None }]
+        }
+        StatementsSpec::One(StatementSpec::Table { sql, rows, for_each }) => {
+            vec![StatementSpec::Table { sql, rows: rows.or(default_rows), for_each }]
+        }
+    };
+    let mut steps = Vec::with_capacity(specs.len());
+    for (index, spec) in specs.iter().enumerate() {
+        let key = statement_key(index, specs.len());
+        let (StatementSpec::Text(sql) | StatementSpec::Table { sql, .. }) = spec;
+        let statement = Statement::parse(sql, database.dialect)
+            .map_err(|error| refuse(&key, error.to_string()))?;
+        // In a list, the applier's `rows` covers the statements whose rows can be counted.
+        let inherited =
+            default_rows.filter(|rows| check(&statement, Some(*rows), database).is_ok());
+        let (rows, for_each) = match spec {
+            StatementSpec::Text(_) => (inherited, None),
+            StatementSpec::Table { rows, for_each: None, .. } => (*rows, None),
+            StatementSpec::Table { rows, for_each, .. } => {
+                (rows.or(inherited), for_each.as_deref())
+            }
+        };
+        check(&statement, rows, database).map_err(|reason| refuse(&key, reason))?;
+        let array = for_each.map(|text| array_name(text, &statement, database)).transpose();
+        let array = array.map_err(|reason| refuse(&format!("{key}.for_each"), reason))?;
+        let rows = rows.map(|rows| if let Rows::Number(rows) = rows { rows } else { 1 });
+        let step = Step { statement, rows, number: index + 1, repeats: array.is_some() };
+        steps.push(DeclaredStep::new(step, array, parameters));
+    }
+    if steps.is_empty() {
+        return Err(refuse("sql", "there is no statement"));
+    }
+    if default_rows.is_some() && steps.iter().all(|it| it.step.rows.is_none()) {
+        return Err(refuse(
+            "rows",
+            "no statement of the list can have this number of rows; remove it",
+        ));
+    }
+    Ok(steps)
+}
+
+/// The parameter that `for_each` names.
+fn array_name<'a>(
+    text: &'a str,
+    statement: &Statement,
+    database: &Kind,
+) -> Result<&'a str, String> {
+    if statement.is_of_batch() {
+        return Err(format!("a statement with :{BATCH} runs once per batch; remove for_each"));
+    }
+    let is_field = |name: &&str| {
+        let probe = Statement::parse(&format!("SELECT :{name}"), database.dialect);
+        probe.is_ok_and(|it| it.named().eq([*name]))
+            && *name != BATCH
+            && !OF_THE_EVENT.contains(name)
+    };
+    let name = text.strip_prefix(':').filter(is_field);
+    name.ok_or_else(|| {
+        "expected the parameter for an array of the payload, such as \":items\"".into()
+    })
+}
+
+fn emits(
+    specs: Vec<EmitSpec>,
+    parameters: &Parameters,
+    database: &Kind,
+) -> Result<Vec<Emit>, DeclaredApplierError> {
+    let mut emits: Vec<Emit> = Vec::new();
+    for (index, spec) in specs.into_iter().enumerate() {
+        let mut emit = Emit::new(spec, parameters, database)
+            .map_err(|(key, reason)| refuse(&format!("emit[{index}].{key}"), reason))?;
+        let previous = emits.iter().rfind(|other| other.target == emit.target);
+        emit.place = previous.map_or(0, |previous| previous.place + 1);
+        emits.push(emit);
+    }
+    Ok(emits)
+}
+
+/// What is wrong with a statement and the rows that it must change.
+fn check(statement: &Statement, rows: Option<Rows>, database: &Kind) -> Result<(), String> {
+    if rows.is_some() && database.counts_upserts_twice && statement.counts_otherwise() {
+        return Err("MySQL and MariaDB count a row that was there already as two, and none of a statement that returns rows; \
+                    leave `rows` out, the statement has its row in any case"
+            .into());
+    }
+    if statement.is_of_batch() {
+        if let Some(name) = statement.named().find(|name| *name != BATCH) {
+            return Err(format!(
+                "it runs once for all events of :{BATCH}, so there is no single :{name}; read it from the \
+                 elements of :{BATCH}"
+            ));
+        }
+        if let Some(Rows::Number(_)) = rows {
+            let reason = "it runs once for a batch of any size; rows = \"events\" demands as many rows as the \
+                          batch has events";
+            return Err(reason.into());
+        }
+        if statement.updates_once_for_many() {
+            let reason = "an UPDATE changes a row once, however many events of :batch are for it, and the others \
+                          would be lost; sum them up by row with GROUP BY";
+            return Err(reason.into());
+        }
+    } else if let Some(Rows::Of(RowsOf::Events)) = rows {
+        return Err(format!("rows = \"events\" goes with :{BATCH}; write a number of rows"));
+    }
+    match statement.verb() {
+        Verb::Query | Verb::Call if rows.is_some() => Err(
+            "rows counts changed rows, and this statement is no INSERT, UPDATE, DELETE, REPLACE or MERGE; say \
+             it for the others: { sql = \"…\", rows = 1 }"
+                .into(),
+        ),
+        _ => Ok(()),
+    }
+}
+
+/// The values that most likely identify the row that an event changes: the first key in a WHERE
+/// clause, or else the first parameter of one, or else the first parameter. Events for one row have
+/// equal keys, so sorting keeps their order.
+fn row_key(steps: &[DeclaredStep]) -> Vec<KeyPosition> {
+    let first = |names_in: fn(&Statement) -> Vec<&str>, limit: usize| {
+        steps.iter().enumerate().filter(|(_, it)| !it.step.repeats).find_map(|(step, it)| {
+            let names = names_in(&it.step.statement)
+                .into_iter()
+                .filter(|name| !OF_THE_EVENT.contains(name));
+            let inputs =
+                names.filter_map(|name| it.inputs.iter().rposition(|input| input.name == name));
+            let key: Vec<_> = inputs.take(limit).map(|input| KeyPosition { step, input }).collect();
+            (!key.is_empty()).then_some(key)
+        })
+    };
+    first(Statement::row_key_parameters, usize::MAX)
+        .or_else(|| first(|statement| statement.where_parameters().collect(), 1))
+        .or_else(|| first(|statement| statement.named().collect(), 1))
+        .unwrap_or_default()
+}

@@ -1,0 +1,129 @@
+//! Applies one event statement by statement, for `hapax try`.
+
+use diesel::result::QueryResult;
+
+use super::DeclaredApplier;
+use super::batch::batch;
+use crate::applier::RawEvent;
+use crate::applier::input::DeclaredStep;
+use crate::applier::prepared::Part;
+use crate::event::json::Json;
+use crate::store::{DbConnection, Emission, ErrorClass, Shown, Step, StepValues, Target, Value};
+
+/// What an applier does with one event.
+#[derive(Default)]
+pub struct Trial {
+    /// Each parameter: its name, where it comes from, its value, and the type as which a statement takes it.
+    pub parameters: Vec<(String, String, String, String)>,
+    /// What each statement did, up to the first that failed: what that means, and why.
+    pub statements: Vec<Result<Shown, (ErrorClass, String)>>,
+    /// What the event sends.
+    pub messages: Vec<Emission>,
+}
+
+impl DeclaredApplier {
+    /// Applies one event and records each step. The caller must roll the transaction back.
+    ///
+    /// # Errors
+    /// The database rejects a statement, or a value is missing or does not fit.
+    pub fn show(&self, tx: &mut DbConnection, event: &RawEvent<'_>) -> Result<Trial, String> {
+        let payload = event.payload.fields();
+        let prepared = self.prepare(tx).map_err(|error| error.to_string())?;
+        let values = prepared.statements.values(event, &payload, self.storage)?;
+        let mut trial = Trial::default();
+        for part in &prepared.statements.parts {
+            match part {
+                Part::Each(plan, range) => {
+                    for ((step, targets), index) in
+                        plan.steps.iter().zip(&plan.targets).zip(range.clone())
+                    {
+                        trial.add_parameters(
+                            &self.steps[index],
+                            targets,
+                            &values[index],
+                            &payload,
+                        )?;
+                        if !trial.has_failed() {
+                            trial.statements.push(execute(tx, step, targets, &values[index]));
+                        }
+                    }
+                }
+                Part::Batch(step) => {
+                    let batch =
+                        batch(&[*event], std::slice::from_ref(&payload), &[0], self.storage)
+                            .map_err(|failure| failure.reason)?;
+                    let changed =
+                        tx.database().run_over(&step.statement, &Value::Json(batch.into()));
+                    let shown = changed.map(|changed| Shown { changed, rows: Vec::new() });
+                    trial.statements.push(outcome(tx, step, shown));
+                }
+            }
+            if trial.has_failed() {
+                return Ok(trial);
+            }
+        }
+        for (emit, query) in self.emits.iter().zip(&prepared.emits) {
+            emit.run(tx, event, &payload, query, self.storage)
+                .map_err(|error| error.to_string())?;
+        }
+        trial.messages = event.emissions.take();
+        Ok(trial)
+    }
+}
+
+impl Trial {
+    fn has_failed(&self) -> bool {
+        self.statements.last().is_some_and(Result::is_err)
+    }
+
+    fn add_parameters(
+        &mut self,
+        step: &DeclaredStep,
+        targets: &[Target],
+        values: &StepValues<'_>,
+        payload: &Json<'_>,
+    ) -> Result<(), String> {
+        let items = step.items(payload)?.unwrap_or_default();
+        for (index, values) in values.executions().enumerate() {
+            for ((input, target), value) in step.inputs.iter().zip(targets).zip(values) {
+                let (field, text) = (input.field(items.get(index)), value.to_string());
+                if !self
+                    .parameters
+                    .iter()
+                    .any(|it| it.1 == field && it.0 == input.name && it.2 == text)
+                {
+                    let sql_type =
+                        if target.sql_type.is_empty() { value.kind() } else { &target.sql_type };
+                    self.parameters.push((input.name.clone(), field, text, sql_type.to_owned()));
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Runs every execution of a step and adds up their results.
+fn execute(
+    tx: &mut DbConnection,
+    step: &Step,
+    targets: &[Target],
+    values: &StepValues<'_>,
+) -> Result<Shown, (ErrorClass, String)> {
+    let mut total = Shown::default();
+    for values in values.executions() {
+        let shown = tx.database().show(&step.statement, targets, values);
+        let Shown { changed, rows } = outcome(tx, step, shown)?;
+        total.changed += changed;
+        total.rows.extend(rows);
+    }
+    Ok(total)
+}
+
+fn outcome(
+    tx: &mut DbConnection,
+    step: &Step,
+    shown: QueryResult<Shown>,
+) -> Result<Shown, (ErrorClass, String)> {
+    let shown = shown.map_err(|error| (tx.database().class_of(&error), error.to_string()))?;
+    step.wrong_count(shown.changed).map_or(Ok(shown), Err)
+}

@@ -1,0 +1,154 @@
+//! Runs a declared applier for a batch of events.
+
+use std::sync::{Arc, MutexGuard, PoisonError};
+
+use diesel::result::QueryResult;
+
+use super::batch::batch;
+use super::{DeclaredApplier, PreparedApplier};
+use crate::applier::prepared::{Part, Prepared};
+use crate::applier::{AnyApplier, Cause, Error, RawEvent};
+use crate::event::json::Json;
+use crate::store::{DbConnection, ErrorClass, Failure, Step, StepValues, Value};
+
+/// An event's index in the batch, and its values for each statement.
+type Row<'a> = (usize, Vec<StepValues<'a>>);
+
+impl AnyApplier for DeclaredApplier {
+    fn may_commit(&self) -> bool {
+        self.may_commit
+    }
+
+    fn apply(&self, tx: &mut DbConnection, events: &[RawEvent<'_>]) -> Result<Vec<Failure>, Error> {
+        let applied = self.run(tx, events);
+        if !matches!(&applied, Ok(failures) if failures.is_empty()) {
+            self.cached().take();
+        }
+        applied
+    }
+}
+
+impl DeclaredApplier {
+    fn cached(&self) -> MutexGuard<'_, Option<Arc<PreparedApplier>>> {
+        self.prepared.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(super) fn prepare(&self, tx: &mut DbConnection) -> QueryResult<Arc<PreparedApplier>> {
+        let mut cached = self.cached();
+        if let Some(known) = &*cached {
+            let mut is_current = true;
+            for prepared in known.emits.iter().chain([&known.statements]) {
+                is_current &= prepared.is_current(tx)?;
+            }
+            if is_current {
+                return Ok(known.clone());
+            }
+        }
+        let statements = Prepared::new(tx, &self.steps)?;
+        let emits = self.emits.iter().map(|emit| emit.prepare(tx)).collect::<QueryResult<_>>()?;
+        Ok(cached.insert(Arc::new(PreparedApplier { statements, emits })).clone())
+    }
+
+    /// The converted values of all events, or the events whose values do not fit.
+    fn rows<'a>(
+        &self,
+        prepared: &Prepared,
+        events: &[RawEvent<'a>],
+        payloads: &[Json<'a>],
+    ) -> Result<Vec<Row<'a>>, Vec<Failure>> {
+        let (mut rows, mut failures) = (Vec::with_capacity(events.len()), Vec::new());
+        for (index, (event, payload)) in events.iter().zip(payloads).enumerate() {
+            match prepared.values(event, payload, self.storage) {
+                Ok(values) => rows.push((index, values)),
+                Err(reason) => {
+                    failures.push(Failure { event: index, class: ErrorClass::Never, reason })
+                }
+            }
+        }
+        if failures.is_empty() { Ok(rows) } else { Err(failures) }
+    }
+
+    fn key<'r, 'a>(&self, (_, steps): &'r Row<'a>) -> impl Iterator<Item = &'r Value<'a>> {
+        self.row_key.iter().map(|at| &steps[at.step].values[at.input])
+    }
+
+    fn run(&self, tx: &mut DbConnection, events: &[RawEvent<'_>]) -> Result<Vec<Failure>, Error> {
+        let payloads: Vec<Json<'_>> = events.iter().map(|event| event.payload.fields()).collect();
+        let was_cached = self.cached().is_some();
+        let mut prepared = self.prepare(tx)?;
+        let mut rows = self.rows(&prepared.statements, events, &payloads);
+        if rows.is_err() && was_cached {
+            // A column may have been widened since the plan was made.
+            self.cached().take();
+            prepared = self.prepare(tx)?;
+            rows = self.rows(&prepared.statements, events, &payloads);
+        }
+        let mut rows = match rows {
+            Ok(rows) => rows,
+            Err(failures) => return Ok(failures),
+        };
+        // Processes that lock rows in the same order cannot deadlock.
+        rows.sort_by(|one, other| self.key(one).cmp(self.key(other)));
+        // The query of an `emit` must see the state after its own event, not after later ones.
+        let has_query = prepared.emits.iter().any(|query| !query.parts.is_empty());
+        for rows in rows.chunks(if has_query { 1 } else { rows.len().max(1) }) {
+            let failures = self.run_together(tx, &prepared, events, &payloads, rows)?;
+            if !failures.is_empty() {
+                return Ok(failures);
+            }
+        }
+        Ok(Vec::new())
+    }
+
+    /// Runs all statements for `rows`, and then emits their messages.
+    fn run_together(
+        &self,
+        tx: &mut DbConnection,
+        prepared: &PreparedApplier,
+        events: &[RawEvent<'_>],
+        payloads: &[Json<'_>],
+        rows: &[Row<'_>],
+    ) -> Result<Vec<Failure>, Error> {
+        let mut order: Vec<usize> = rows.iter().map(|(index, _)| *index).collect();
+        for part in &prepared.statements.parts {
+            match part {
+                Part::Each(plan, steps) => {
+                    let values: Vec<_> = rows.iter().map(|(_, all)| &all[steps.clone()]).collect();
+                    let mut failures = tx.database().run(plan, &values)?;
+                    if !failures.is_empty() {
+                        failures
+                            .iter_mut()
+                            .for_each(|failure| failure.event = order[failure.event]);
+                        return Ok(failures);
+                    }
+                }
+                Part::Batch(Step { statement, rows, number, .. }) => {
+                    let batch = match batch(events, payloads, &order, self.storage) {
+                        Ok(batch) => Value::Json(batch.into()),
+                        Err(failure) => return Ok(vec![failure]),
+                    };
+                    let (changed, count) =
+                        (tx.database().run_over(statement, &batch)?, order.len());
+                    if rows.is_some() && changed != count {
+                        return Err(Error::retry(format!(
+                            "statement {number} changed {changed} rows, and the batch has {count} events"
+                        )));
+                    }
+                }
+            }
+        }
+        // Messages keep the order in which their events arrived.
+        order.sort_unstable();
+        for event in order {
+            for (emit, query) in self.emits.iter().zip(&prepared.emits) {
+                match emit.run(tx, &events[event], &payloads[event], query, self.storage) {
+                    Err(Error { cause: Cause::Rejected(reason), .. }) => {
+                        return Ok(vec![Failure { event, class: ErrorClass::Never, reason }]);
+                    }
+                    result => result?,
+                }
+            }
+        }
+        Ok(Vec::new())
+    }
+}

@@ -1,0 +1,103 @@
+//! The value of a parameter.
+
+use std::borrow::Cow;
+
+use chrono::{DateTime, FixedOffset};
+
+/// What a parameter can be: as exact as it came, and in an order that is the same everywhere.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Value<'a> {
+    /// NULL.
+    Null,
+    /// `true` or `false`.
+    Boolean(bool),
+    /// A whole number.
+    Integer(i64),
+    /// Any other number: plain decimal digits, without zeros that mean nothing.
+    Decimal(String),
+    /// Text.
+    Text(Cow<'a, str>),
+    /// An array or object, as JSON text.
+    Json(Cow<'a, str>),
+    /// A point in time, with the offset of the database's zone.
+    Time(DateTime<FixedOffset>),
+    /// Bytes.
+    Bytes(Vec<u8>),
+    /// A PostgreSQL array.
+    Array(Vec<Value<'a>>),
+}
+
+impl Value<'_> {
+    /// The same value without references to the event.
+    pub fn into_owned(self) -> Value<'static> {
+        match self {
+            Self::Null => Value::Null,
+            Self::Boolean(value) => Value::Boolean(value),
+            Self::Integer(number) => Value::Integer(number),
+            Self::Decimal(digits) => Value::Decimal(digits),
+            Self::Text(text) => Value::Text(text.into_owned().into()),
+            Self::Json(text) => Value::Json(text.into_owned().into()),
+            Self::Time(time) => Value::Time(time),
+            Self::Bytes(bytes) => Value::Bytes(bytes),
+            Self::Array(elements) => {
+                Value::Array(elements.into_iter().map(Self::into_owned).collect())
+            }
+        }
+    }
+
+    /// Its approximate size in a request, in bytes.
+    pub fn size(&self) -> usize {
+        match self {
+            Self::Text(text) | Self::Json(text) => text.len(),
+            Self::Decimal(digits) => digits.len(),
+            Self::Bytes(bytes) => bytes.len(),
+            Self::Array(elements) => elements.iter().map(Self::size).sum(),
+            _ => 8,
+        }
+    }
+
+    /// What it is, in a word.
+    pub fn kind(&self) -> &'static str {
+        match self {
+            Self::Null => "null",
+            Self::Boolean(_) => "boolean",
+            Self::Integer(_) => "integer",
+            Self::Decimal(_) => "decimal",
+            Self::Text(_) => "text",
+            Self::Json(_) => "json",
+            Self::Time(_) => "timestamp",
+            Self::Bytes(_) => "bytes",
+            Self::Array(_) => "array",
+        }
+    }
+}
+
+impl std::fmt::Display for Value<'_> {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Self::Null => f.write_str("NULL"),
+            Self::Boolean(value) => write!(f, "{value}"),
+            Self::Integer(number) => write!(f, "{number}"),
+            Self::Decimal(text) => f.write_str(text),
+            Self::Json(text) => f.write_str(text),
+            Self::Text(text) => write!(f, "{text:?}"),
+            Self::Time(time) => write!(f, "{}", time.format(TIME_FORMAT)),
+            Self::Bytes(bytes) => write!(f, "{} bytes", bytes.len()),
+            Self::Array(elements) => {
+                write!(
+                    f,
+                    "[{}]",
+                    elements.iter().map(Self::to_string).collect::<Vec<_>>().join(", ")
+                )
+            }
+        }
+    }
+}
+
+/// How a time is written where it is bound as text: to the microsecond, as all databases keep it.
+pub const TIME_FORMAT: &str = "%F %T%.6f";
+
+/// Whether a double gives these decimal digits back.
+pub fn is_double(digits: &str) -> bool {
+    digits.parse::<f64>().is_ok_and(|number| number.to_string() == digits)
+}
