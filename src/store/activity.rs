@@ -6,6 +6,7 @@ use diesel::result::QueryResult;
 
 use super::databases::DbConnection;
 use super::held::Person;
+use super::held::text::{Decoded, DecodedOption, storable};
 use super::schema::{hapax_activity as a, held_decision as d};
 
 /// What a person did, apart from decisions about single messages.
@@ -65,9 +66,9 @@ pub fn write_down(
         .values((
             a::consumer.eq(consumer),
             a::action.eq(action.as_str()),
-            a::subject.eq(subject),
-            a::done_by.eq(person.name),
-            a::note.eq(person.note),
+            a::subject.eq(storable(tx, subject)?),
+            a::done_by.eq(storable(tx, person.name)?),
+            a::note.eq(storable(tx, person.note)?),
             a::done_at.eq(chrono::Utc::now().naive_utc()),
         ))
         .execute(tx)?;
@@ -87,16 +88,16 @@ pub fn deeds_with(
     let same = a::table
         .filter(a::consumer.eq(consumer))
         .filter(a::action.eq(action.as_str()))
-        .filter(a::subject.eq(subject));
+        .filter(a::subject.eq(storable(tx, subject)?));
     let found: Vec<Row> = same.order(a::id).select(COLUMNS).load(tx)?;
     Ok(found.into_iter().map(deed).collect())
 }
 
-type Row = (NaiveDateTime, String, String, String, String);
+type Row = (NaiveDateTime, Decoded, String, Decoded, Decoded);
 const COLUMNS: (a::done_at, a::done_by, a::action, a::subject, a::note) =
     (a::done_at, a::done_by, a::action, a::subject, a::note);
 
-fn deed((done_at, done_by, action, subject, note): Row) -> Deed {
+fn deed((done_at, Decoded(done_by), action, Decoded(subject), Decoded(note)): Row) -> Deed {
     Deed { done_at, done_by, action, subject, note, event_id: None }
 }
 
@@ -111,7 +112,7 @@ pub fn last_deeds(tx: &mut DbConnection, consumer: &str, limit: i64) -> QueryRes
         .limit(limit)
         .select(COLUMNS)
         .load(tx)?;
-    let decisions: Vec<(Row, Option<String>, i64)> = d::table
+    let decisions: Vec<(Row, DecodedOption, i64)> = d::table
         .filter(d::consumer.eq(consumer))
         .order(d::id.desc())
         .limit(limit)
@@ -121,7 +122,7 @@ pub fn last_deeds(tx: &mut DbConnection, consumer: &str, limit: i64) -> QueryRes
             d::held_id,
         ))
         .load(tx)?;
-    let decision = |(row, event_id, held_id): (Row, Option<String>, i64)| {
+    let decision = |(row, DecodedOption(event_id), held_id): (Row, DecodedOption, i64)| {
         let deed = deed(row);
         Deed { subject: format!("message/{held_id} ({})", deed.subject), event_id, ..deed }
     };

@@ -7,6 +7,7 @@ use diesel::result::QueryResult;
 
 use super::claim::event_type_number;
 use super::databases::DbConnection;
+use super::held::text::{Decoded, storable};
 use super::pool::{Store, TransactionError};
 use super::schema::processed_event_type as t;
 
@@ -85,7 +86,7 @@ pub fn forgetting_rules(
                 .values((
                     t::id.eq(id),
                     t::consumer.eq(consumer),
-                    t::event_type.eq(event_type),
+                    t::event_type.eq(storable(tx, event_type)?),
                     t::event_time.eq(event_time),
                 ))
                 .execute(tx)?;
@@ -109,7 +110,8 @@ pub fn lock_event_type(tx: &mut DbConnection, consumer: &str, event_type: &str) 
 /// The database's.
 pub fn event_types(tx: &mut DbConnection, consumer: &str) -> QueryResult<Vec<String>> {
     let known = t::table.filter(t::consumer.eq(consumer)).order(t::event_type);
-    known.select(t::event_type).load(tx)
+    let names: Vec<Decoded> = known.select(t::event_type).load(tx)?;
+    Ok(names.into_iter().map(String::from).collect())
 }
 
 /// So many claims have to say that time has passed: a single event with a wrong time forgets nothing.

@@ -6,6 +6,7 @@ use diesel::result::QueryResult;
 use super::activity::{Action, Deed, deeds_with};
 use super::claim::{EventKey, StoredClaim};
 use super::databases::DbConnection;
+use super::held::text::storable;
 use super::held::{HeldBrief, HeldDecision, decisions};
 use super::schema::held_message as h;
 
@@ -37,7 +38,7 @@ pub fn inspect(tx: &mut DbConnection, consumer: &str, event_id: &str) -> QueryRe
     }
     let held = h::table
         .filter(h::consumer.eq(consumer))
-        .filter(h::event_id.eq(event_id))
+        .filter(h::event_id.eq(storable(tx, event_id)?))
         .order(h::id)
         .limit(MAX_HELD as i64)
         .select(HeldBrief::as_select())

@@ -10,6 +10,7 @@ use diesel::sql_types::{BigInt, Integer, Nullable};
 
 use super::claim::Hash;
 use super::databases::DbConnection;
+use super::held::text::{Decoded, storable};
 use super::held::{Person, decide_unsent, shortened};
 use super::paused::paused_targets;
 use super::schema::outbox_message as o;
@@ -81,6 +82,7 @@ pub struct OutboxMessage {
     pub created_at: NaiveDateTime,
     pub next_try: Option<NaiveDateTime>,
     pub tries: i32,
+    #[diesel(deserialize_as = Decoded)]
     pub detail: String,
     pub traceparent: Option<String>,
 }
@@ -323,7 +325,7 @@ pub fn settle_outgoing(tx: &mut DbConnection, sent: &[Hash], unsent: &[Unsent]) 
             .set((
                 o::next_try.eq(pause.map(|pause| now + pause)),
                 o::tries.eq(o::tries + 1),
-                o::detail.eq(shortened(detail)),
+                o::detail.eq(storable(tx, &shortened(detail))?),
             ))
             .execute(tx)?;
     }

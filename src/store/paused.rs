@@ -8,6 +8,7 @@ use diesel::result::QueryResult;
 
 use super::activity::{Action, write_down};
 use super::databases::DbConnection;
+use super::held::text::{Decoded, storable};
 use super::held::{Person, forget_failures};
 use super::schema::hapax_paused as p;
 
@@ -66,7 +67,7 @@ pub fn pause(
     person: Person<'_>,
 ) -> QueryResult<bool> {
     let subject = subject.to_string();
-    let key = (consumer, subject.as_str());
+    let key = (consumer, storable(tx, &subject)?);
     if p::table.find(key).select(p::paused_at).first::<NaiveDateTime>(tx).optional()?.is_some() {
         return Ok(false);
     }
@@ -74,8 +75,8 @@ pub fn pause(
     diesel::insert_into(p::table)
         .values((
             p::consumer.eq(consumer),
-            p::subject.eq(&subject),
-            p::paused_by.eq(person.name),
+            p::subject.eq(storable(tx, &subject)?),
+            p::paused_by.eq(storable(tx, person.name)?),
             p::paused_at.eq(now),
         ))
         .execute(tx)?;
@@ -94,7 +95,7 @@ pub fn resume(
     person: Person<'_>,
 ) -> QueryResult<bool> {
     let subject = what.to_string();
-    if diesel::delete(p::table.find((consumer, subject.as_str()))).execute(tx)? == 0 {
+    if diesel::delete(p::table.find((consumer, storable(tx, &subject)?))).execute(tx)? == 0 {
         return Ok(false);
     }
     if let Subject::EventType(event_type) = what {
@@ -127,9 +128,10 @@ pub fn paused(
     tx: &mut DbConnection,
     consumer: &str,
 ) -> QueryResult<Vec<(String, String, NaiveDateTime)>> {
-    p::table
+    let rows: Vec<(Decoded, Decoded, NaiveDateTime)> = p::table
         .filter(p::consumer.eq(consumer))
         .order(p::subject)
         .select((p::subject, p::paused_by, p::paused_at))
-        .load(tx)
+        .load(tx)?;
+    Ok(rows.into_iter().map(|(subject, by, at)| (subject.0, by.0, at)).collect())
 }

@@ -64,6 +64,12 @@ async fn hold_and_retry(database: Database) -> Vec<String> {
     let _service = Process::start(command(&["run"]));
     eventually("the failed events are retried", || database.held().len() == 2).await;
     assert_eq!(database.balance(2), 3);
+
+    assert!(succeed(&["inspect", ids[3]]).contains("已处理😀"));
+    let applier = POINTS_APPLIER.replace("points.awarded", "退款😀");
+    std::fs::write(&file, config_text(&database, &emulator.endpoint(), &applier)).unwrap();
+    let _with_applier = Process::start(command(&["run"]));
+    eventually("the unknown type is applied", || database.balance(1) == 1).await;
     stored
 }
 
