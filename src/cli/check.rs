@@ -33,7 +33,7 @@ struct Findings {
 pub fn check(service: &Service, file: &Path) -> Result<(), Failure> {
     let config = load(file)?;
     println!("{}: the configuration is valid", file.display());
-    let mut found = Findings { problems: Vec::new(), notes: config.notes.clone() };
+    let mut found = Findings { problems: Vec::new(), notes: config.warnings() };
     let store = config.store();
     if check_database(&config, &store, &mut found) && check_time_zone(&store, &mut found) {
         for name in service.pending(&store) {
@@ -138,6 +138,7 @@ fn check_appliers(service: &Service, config: &Config, store: &Store, found: &mut
                     Ok(trial) => trial.statements.into_iter().find_map(Result::err)?.1,
                     Err(reason) => reason,
                 };
+                let reason = super::tables::printable(&reason);
                 Some(format!("the event of the held message {id} would fail: {reason}"))
             });
             let concerns = applier.concerns().into_iter().chain(failing);

@@ -1,5 +1,9 @@
 //! The command line: one file a subcommand.
 
+// First, so that its macros apply to the modules below.
+#[macro_use]
+mod output;
+
 mod apply_again;
 mod check;
 mod demo;
@@ -185,6 +189,7 @@ pub fn main(service: Service) -> ExitCode {
             // The exit code says it, too, where nobody reads the text.
             let (said, end) = std::sync::mpsc::channel();
             std::thread::spawn(move || {
+                let text = tables::printable_lines(&text);
                 let lines = text.lines().filter(|line| !line.is_empty());
                 lines.for_each(|line| _ = writeln!(std::io::stderr(), "hapax: {line}"));
                 _ = said.send(());
