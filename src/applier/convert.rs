@@ -238,6 +238,9 @@ impl Conversion<'_> {
                     self.absent("is a zero date", target)
                 };
             }
+            Value::Boolean(_) | Value::Json(_) | Value::Bytes(_) => {
+                return wrong_type(&value, target);
+            }
             _ => {}
         }
         let format = self.parameter.time_format().unwrap_or_default();
@@ -310,8 +313,9 @@ fn enum_member<'a>(value: Value<'a>, target: &Target) -> Converted<'a> {
     let members = target.sql_type.to_lowercase();
     // The catalog shows these characters in another form, so the server has to check them.
     let is_escaped = |c: char| matches!(c, '\'' | '\\') || c.is_control() || c.len_utf8() == 4;
+    let has_escapes = members.contains(['?', '\\']) || members.contains("''");
     let is_member = |text: &str| {
-        text.contains(is_escaped)
+        has_escapes && text.contains(is_escaped)
             || members.contains(&format!("'{}'", text.trim_end_matches(' ').to_lowercase()))
     };
     let text = match value {
