@@ -4,7 +4,13 @@ use std::process::Command;
 
 use crate::common::{Database, Kind, Process, eventually, hapax, run};
 
-crate::on_each_database!(samples_are_applied, the_time_zone_comes_from_the_server);
+crate::on_each_database!(
+    samples_are_applied,
+    the_time_zone_comes_from_the_server,
+    arrays_go_into_proposed_tables,
+    arrays_go_into_existing_tables,
+    nul_and_empty_strings_get_fitting_columns
+);
 
 const MESSAGES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/data/messages");
 
@@ -134,7 +140,7 @@ fn other_shapes_get_a_working_envelope() {
         (
             r#"{"orderNo":"A","type":"paid","items":[{"id":1}]}
                {"orderNo":"A","type":"shipped"}"#,
-            &[r#"id "shipped A""#, r#"empty_id_parts = "hold""#, "leaves out: items"],
+            &[r#"id "shipped A""#, r#"empty_id_parts = "hold""#, "the elements of items"],
         ),
         (
             r#"{"eventId":"a","type":"t","n":1,"timestamp":1772321400}
@@ -151,7 +157,7 @@ fn other_shapes_get_a_working_envelope() {
             &[r#"id "7", type "text""#, r#"("n" BIGINT)"#],
         ),
         (
-            r#"{"orderNo":"A","type":"t","data":{"items":{"0":1,"2":1}}}"#,
+            r#"{"orderNo":"A","type":"t","data":{"items":{"1001":1,"1002":1}}}"#,
             &[r#"("orderNo" TEXT)"#, "leaves out: items"],
         ),
         (
@@ -218,4 +224,93 @@ fn nothing_is_written_without_a_usable_envelope() {
         assert!(code == 2 && errors.contains(expected), "{event} {flags}: {errors}");
         assert!(!database.folder.path().join("hapax.toml").exists());
     }
+}
+
+/// Writes one `order.paid` event per payload to the file `samples`.
+fn write_samples(database: &Database, payloads: &[&str]) {
+    let event = |(index, payload)| {
+        format!(r#"{{"event_id":"e{index}","event_type":"order.paid","payload":{payload}}}"#)
+    };
+    let events: Vec<_> = payloads.iter().enumerate().map(event).collect();
+    std::fs::write(database.folder.path().join("samples"), events.join("\n")).unwrap();
+}
+
+/// Runs `init`, applies the samples, and expects one row from each query. Returns `init`'s output.
+async fn apply(database: &Database, payloads: &[&str], queries: &[&str]) -> String {
+    write_samples(database, payloads);
+    let emulator = Process::start(command(
+        database,
+        &["emulator", "--listen", "127.0.0.1:0", "--queue", "orders"],
+    ));
+    emulator.until_says("listening on ").await;
+    let banner = emulator.output();
+    let endpoint = banner.lines().find_map(|line| line.strip_prefix("listening on ")).unwrap();
+    let output = init(database, "samples", &format!("--endpoint {endpoint}"));
+    succeed(database, &["migrate"]);
+    succeed(database, &["check"]);
+    succeed(database, &["try", "samples"]);
+    succeed(database, &["send", "--file", "samples"]);
+    let _service = Process::start(command(database, &["run"]));
+    eventually("the samples are applied", || database.processed() == payloads.len() as i64).await;
+    for rows in queries {
+        assert_eq!(database.number(&format!("SELECT count(*) FROM {rows}")), 1, "{rows}: {output}");
+    }
+    output
+}
+
+async fn arrays_go_into_proposed_tables(kind: Kind) {
+    let payloads = [
+        r#"{"order_id":7,"item":"x","tags":["a","b"],"sub-totals":[3],
+            "items":[{"sku":"茶","price":19.99,"parts":[1]},{"sku":"b","unit-size":4}]}"#,
+        r#"{"order_id":8,"item":"y","items":{"0":{"sku":"c"},"2":{"sku":"d"}}}"#,
+    ];
+    let queries = [
+        "order_paid_items WHERE order_id = 7 AND sku = '茶' AND price = 19.99 AND item_index = 0",
+        "order_paid_items JOIN order_paid USING (event_id) WHERE sku = 'd' AND item = 'y'",
+        "order_paid_items WHERE sku = 'b' AND unit_size = 4",
+        "order_paid_tags WHERE order_id = 7 AND tag = 'b' AND item_index = 1",
+        "order_paid_sub_totals WHERE sub_total = 3",
+    ];
+    let output = apply(&Database::new(kind), &payloads, &queries).await;
+    assert!(output.contains("leaves out: items.*.parts\n"), "{output}");
+}
+
+async fn arrays_go_into_existing_tables(kind: Kind) {
+    let database = Database::new(kind);
+    database.batch(
+        "CREATE TABLE orders (id INT PRIMARY KEY, cents INT);
+         CREATE TABLE order_item (id INT, order_id INT, sku TEXT, cents INT);
+         CREATE TABLE refund_item (order_id INT, sku TEXT, cents INT);
+         CREATE TABLE order_tag (owner INT, tag TEXT, FOREIGN KEY (owner) REFERENCES orders (id))",
+    );
+    let payload = r#"{"id":7,"cents":5,"tags":["t"],"items":[{"sku":"a","cents":2}]}"#;
+    let queries = [
+        "orders WHERE id = 7 AND cents = 5",
+        "order_item WHERE id IS NULL AND order_id = 7 AND sku = 'a' AND cents = 2",
+        "order_tag WHERE owner = 7 AND tag = 't'",
+    ];
+    apply(&database, &[payload], &queries).await;
+}
+
+async fn nul_and_empty_strings_get_fitting_columns(kind: Kind) {
+    let payloads = [
+        r#"{"job":"a\u0000b","cents":5,"paid_at":"2026-03-01T07:30:00Z","note":"x"}"#,
+        r#"{"job":"c","cents":"","paid_at":"","note":""}"#,
+    ];
+    let hex = if matches!(kind, Kind::Postgres) { "encode(job, 'hex')" } else { "hex(job)" };
+    let binary = format!("order_paid WHERE {hex} = '610062' AND cents = 5");
+    let empty = "order_paid WHERE cents IS NULL AND paid_at IS NULL AND note = ''";
+    apply(&Database::new(kind), &payloads, &[&binary, empty]).await;
+}
+
+#[test]
+fn a_child_table_that_needs_a_generated_key_is_not_used() {
+    let database = Database::new(Kind::Sqlite);
+    database.batch(
+        "CREATE TABLE orders (id INTEGER PRIMARY KEY, order_id INT);
+         CREATE TABLE order_item (order_id INT REFERENCES orders (id), sku TEXT)",
+    );
+    write_samples(&database, &[r#"{"order_id":7,"items":[{"sku":"a"}]}"#]);
+    let output = init(&database, "samples", "");
+    assert!(output.contains(r#"CREATE TABLE "orders_items" ("order_id" BIGINT"#), "{output}");
 }

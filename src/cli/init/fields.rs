@@ -47,6 +47,12 @@ pub fn is_time(name: &str, value: &Json<'_>) -> bool {
     (2001..2100).contains(&time.year()) && words(name).iter().any(is_time_word)
 }
 
+/// Whether a name is that of an identifier.
+pub fn is_key(name: &str) -> bool {
+    let last = words(name).pop().unwrap_or_default();
+    is_in("id no sn uuid guid key number seq", &last) || normalize(name).ends_with('号')
+}
+
 pub struct Field<'a> {
     /// As written in the envelope: it starts with `../` outside a split element.
     pub pointer: String,
@@ -106,8 +112,7 @@ impl<'a> Field<'a> {
 
     /// Whether the name is that of some identifier.
     pub fn is_key(&self) -> bool {
-        let last = words(self.key).pop().unwrap_or_default();
-        is_in("id no sn uuid guid key number seq", &last) || self.name.ends_with('号')
+        is_key(self.key)
     }
 }
 

@@ -1,10 +1,12 @@
 //! `hapax init`: writes a configuration from sample messages.
 
+mod children;
 mod fields;
 mod identity;
 mod layout;
 mod prompt;
 mod proposal;
+mod schema;
 mod settings;
 mod statement;
 mod values;
@@ -260,7 +262,7 @@ fn print_envelope(settings: &Settings, events: &[Event], zone: Zone) {
     }
 }
 
-fn print_draft(Draft { event_type, table, left_out, .. }: &Draft) {
+fn print_draft(Draft { event_type, table, children, left_out, .. }: &Draft) {
     match table {
         Table::Known(name) => {
             println!("\nEvents of type {event_type:?} go into your table {name}.");
@@ -268,6 +270,14 @@ fn print_draft(Draft { event_type, table, left_out, .. }: &Draft) {
         Table::New(sql) => println!(
             "\nNo table matches {event_type:?}. Create this one, or edit the statement:\n\n  {sql}"
         ),
+    }
+    for (array, table) in children {
+        match table {
+            Table::Known(name) => println!("\nThe elements of {array} go into your table {name}."),
+            Table::New(sql) => {
+                println!("\nCreate this table for the elements of {array}:\n\n  {sql}")
+            }
+        }
     }
     if !left_out.is_empty() {
         println!("\nThe statement leaves out: {}", left_out.join(", "));

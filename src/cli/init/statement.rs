@@ -1,30 +1,32 @@
 //! A first applier for an event type: it inserts the payload's values into a matching table.
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::HashSet;
 
-use super::fields::normalize;
+use super::children::{self, Parent};
 use super::quoted as toml;
+use super::schema::{
+    Binding, bindings_by_table, create_table, matching_table, quoted, unused_name,
+};
 use super::settings::key;
-use super::values::{Scalar, ValueType, Values, pointer_to};
+use super::values::{Array, Scalar, ValueType, Values, is_identifier, pointer_to};
 use crate::applier::OF_THE_EVENT;
 use crate::cli::tables::printable;
 use crate::event::Event;
 use crate::sql::BATCH;
 use crate::store::{Column, Kind};
 
-/// Leaves room for a suffix within PostgreSQL's limit of 63 bytes.
-const MAX_NAME_BYTES: usize = 58;
-/// hapax's own tables, and diesel's.
-const NOT_YOURS: [&str; 5] = ["hapax_", "held_", "outbox_", "processed_event", "__diesel"];
-
 pub struct Draft {
     pub event_type: String,
     statement: String,
+    /// The `for_each` entries of the `sql` list, as TOML.
+    loops: Vec<String>,
     /// The lines of `[applier.parameters]`.
     specs: Vec<String>,
     /// Fields that the statement leaves out, safe to print.
     pub left_out: Vec<String>,
     pub table: Table,
+    /// Each array, safe to print, with the table for its elements.
+    pub children: Vec<(String, Table)>,
 }
 
 pub enum Table {
@@ -32,15 +34,6 @@ pub enum Table {
     Known(String),
     /// A `CREATE TABLE` statement.
     New(String),
-}
-
-/// A payload value with its parameter and column.
-#[derive(Clone)]
-struct Binding {
-    scalar: Scalar,
-    parameter: String,
-    needs_pointer: bool,
-    column: String,
 }
 
 /// One draft per event type, in order of appearance. `ignored` fields are left out.
@@ -63,27 +56,65 @@ impl Draft {
         tables: &mut HashSet<String>,
     ) -> Self {
         let event_type = events[0].event_type.clone();
-        let bindings = bind(values.scalars, events.len());
-        let (name, used, table) = match matching_table(columns, &bindings, &event_type) {
-            Some((name, used)) => (quoted(&name, kind), used, Table::Known(name)),
-            None => {
-                let name = quoted(&unused_name(&event_type, tables), kind);
-                let sql = create_table(&name, &bindings, kind);
-                (name, bindings.clone(), Table::New(sql))
-            }
+        let (bindings, arrays) = bind(&values, events.len());
+        let in_elements = values.arrays.values().flat_map(|array| &array.values.scalars);
+        let mut aliases: HashSet<String> =
+            in_elements.flat_map(|one| &one.path).map(|key| key.to_lowercase()).collect();
+        let fields: Vec<_> = values
+            .arrays
+            .iter()
+            .map(|(path, array)| bind_elements(path, array, &mut aliases))
+            .collect();
+        // Children come first: they also have the parent's key, and could be taken for the parent.
+        let mut matches: Vec<Option<(String, Vec<Binding>)>> = Vec::new();
+        for (path, fields) in values.arrays.keys().zip(&fields) {
+            let found = children::matching_table(
+                columns,
+                &path[path.len() - 1],
+                fields,
+                &bindings,
+                &event_type,
+            );
+            matches.push(found);
+        }
+        let names: Vec<_> = matches.iter().flatten().map(|(name, _)| name.as_str()).collect();
+        let link = Vec::from_iter((!arrays.is_empty()).then(Binding::event_id));
+        let parent = match matching_table(columns, &bindings, &event_type, &names) {
+            Some((name, found)) => Insert::known(name, found, &link, columns),
+            None => Insert::new(&event_type, [bindings.clone(), link].concat(), kind, tables),
         };
-        let paths = bindings.iter().map(|binding| &binding.scalar.path);
+        let (mut used, mut loops, mut children) = (parent.bindings.clone(), Vec::new(), Vec::new());
+        let source = Parent { table: &parent.name, bindings: &parent.bindings };
+        for ((array, fields), found) in arrays.iter().zip(&fields).zip(&matches) {
+            let index = vec![Binding::item_index()];
+            // The rows of two arrays could not be told apart in one table.
+            let found =
+                found.clone().filter(|(name, _)| names.iter().filter(|n| *n == name).count() == 1);
+            let known = found.and_then(|(name, found)| {
+                let links = source.links_in(&name, columns);
+                (!links.is_empty())
+                    .then(|| Insert::known(name, [found, links].concat(), &index, columns))
+            });
+            let child = known.unwrap_or_else(|| {
+                let name = format!("{}_{}", parent.name, array.column);
+                Insert::new(
+                    &name,
+                    [source.proposed_links(), index, fields.clone()].concat(),
+                    kind,
+                    tables,
+                )
+            });
+            let sql = toml(&child.sql(kind));
+            loops.push(format!("{{ sql = {sql}, for_each = \":{}\" }}", array.parameter));
+            children.push((describe(&array.scalar.path), child.table));
+            used.push(array.clone());
+            used.extend(child.bindings);
+        }
+        let paths = bindings.iter().chain(fields.iter().flatten()).map(|one| &one.scalar.path);
         let unused = paths.filter(|path| used.iter().all(|other| other.scalar.path != **path));
-        let show = |path: &Vec<String>| {
-            if path.is_empty() { "the whole payload".into() } else { printable(&path.join(".")) }
-        };
-        let left_out = values.left_out.iter().chain(unused).map(show).collect();
-        let into: Vec<_> = used.iter().map(|binding| quoted(&binding.column, kind)).collect();
-        let values: Vec<_> = used.iter().map(|binding| format!(":{}", binding.parameter)).collect();
-        let statement =
-            format!("INSERT INTO {name} ({}) VALUES ({})", into.join(", "), values.join(", "));
-        let specs = used.iter().filter_map(|binding| binding.spec(events.len())).collect();
-        Self { event_type, statement, specs, left_out, table }
+        let left_out = values.left_out.iter().chain(unused).map(|path| describe(path)).collect();
+        let (statement, specs) = (parent.sql(kind), specs(&used));
+        Self { event_type, statement, loops, specs, left_out, table: parent.table, children }
     }
 
     /// The `[[applier]]` section.
@@ -92,7 +123,12 @@ impl Draft {
         if !self.left_out.is_empty() {
             text += &format!("# Left out: {}. See docs/statements.md.\n", self.left_out.join(", "));
         }
-        text += &format!("sql = {}\n", toml(&self.statement));
+        let first = toml(&self.statement);
+        if self.loops.is_empty() {
+            text += &format!("sql = {first}\n");
+        } else {
+            text += &format!("sql = [\n  {first},\n  {},\n]\n", self.loops.join(",\n  "));
+        }
         if !self.specs.is_empty() {
             text += &format!("\n[applier.parameters]\n{}\n", self.specs.join("\n"));
         }
@@ -100,120 +136,128 @@ impl Draft {
     }
 }
 
-impl Binding {
-    fn spec(&self, samples: usize) -> Option<String> {
-        let mut parts = Vec::new();
-        if self.needs_pointer {
-            parts.push(format!("pointer = {}", toml(&pointer_to(&self.scalar.path))));
+fn describe(path: &[String]) -> String {
+    if path.is_empty() { "the whole payload".into() } else { printable(&path.join(".")) }
+}
+
+struct Insert {
+    name: String,
+    bindings: Vec<Binding>,
+    table: Table,
+}
+
+impl Insert {
+    /// Inserts into an existing table, with those of `extra` that it has a column for.
+    fn known(
+        name: String,
+        mut bindings: Vec<Binding>,
+        extra: &[Binding],
+        columns: &[Column],
+    ) -> Self {
+        bindings
+            .extend(bindings_by_table(columns, extra).remove(name.as_str()).unwrap_or_default());
+        let mut seen = HashSet::new();
+        bindings.retain(|one| seen.insert(one.column.clone()));
+        Self { table: Table::Known(name.clone()), name, bindings }
+    }
+
+    /// Inserts into a proposed table, whose name is added to `tables`.
+    fn new(
+        name: &str,
+        mut bindings: Vec<Binding>,
+        kind: &Kind,
+        tables: &mut HashSet<String>,
+    ) -> Self {
+        let (mut parameters, mut columns) = (HashSet::new(), HashSet::new());
+        bindings.retain(|one| parameters.insert(one.parameter.clone()));
+        for binding in &mut bindings {
+            binding.column = unused_name(&binding.column, &mut columns);
         }
-        if matches!(self.scalar.value_type, Some(ValueType::Decimal { .. })) {
-            parts.push("type = \"decimal\"".into());
-        }
-        if self.scalar.count < samples {
-            parts.push("optional = true".into());
-        }
-        (!parts.is_empty())
-            .then(|| format!("{} = {{ {} }}", key(&self.parameter), parts.join(", ")))
+        let name = unused_name(name, tables);
+        let table = Table::New(create_table(&quoted(&name, kind), &bindings, kind));
+        Self { name, bindings, table }
+    }
+
+    fn sql(&self, kind: &Kind) -> String {
+        let into: Vec<_> = self.bindings.iter().map(|one| quoted(&one.column, kind)).collect();
+        let values: Vec<_> =
+            self.bindings.iter().map(|one| format!(":{}", one.parameter)).collect();
+        let name = quoted(&self.name, kind);
+        format!("INSERT INTO {name} ({}) VALUES ({})", into.join(", "), values.join(", "))
     }
 }
 
-/// Gives each value a distinct column and parameter. Without values, the event id is stored.
-fn bind(scalars: Vec<Scalar>, samples: usize) -> Vec<Binding> {
-    if scalars.is_empty() {
-        let scalar = Scalar { count: samples, ..Scalar::default() };
-        let (parameter, column) = ("event_id".into(), "event_id".into());
-        return vec![Binding { scalar, parameter, needs_pointer: false, column }];
-    }
-    let is_identifier = |name: &String| {
-        name.starts_with(|first: char| first.is_ascii_alphabetic() || first == '_')
-            && name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_')
+/// The lines of `[applier.parameters]`. All arrays share `item`, so a line must fit each use.
+fn specs(bindings: &[Binding]) -> Vec<String> {
+    let spec = |binding: &Binding| {
+        let uses = || bindings.iter().filter(|one| one.parameter == binding.parameter);
+        let mut parts = Vec::new();
+        if let Some(pointer) = &binding.pointer {
+            parts.push(format!("pointer = {}", toml(pointer)));
+        }
+        if uses().all(|one| matches!(one.scalar.value_type, Some(ValueType::Decimal { .. }))) {
+            parts.push("type = \"decimal\"".into());
+        }
+        if uses().any(|one| one.is_optional) {
+            parts.push("optional = true".into());
+        }
+        (!parts.is_empty())
+            .then(|| format!("{} = {{ {} }}", key(&binding.parameter), parts.join(", ")))
     };
-    let mut parameters = scalars.iter().map(|one| one.path.join(".").to_lowercase()).collect();
+    let mut seen = HashSet::new();
+    bindings.iter().filter(|one| seen.insert(&one.parameter)).filter_map(spec).collect()
+}
+
+/// Gives the scalars and the arrays distinct columns and parameters. Without scalars, the event id
+/// is stored.
+fn bind(values: &Values, samples: usize) -> (Vec<Binding>, Vec<Binding>) {
+    let arrays = values.arrays.iter().map(|(path, array)| Scalar {
+        path: path.clone(),
+        count: array.count,
+        ..Scalar::default()
+    });
+    let all: Vec<_> = values.scalars.iter().cloned().chain(arrays).collect();
+    let mut parameters = all.iter().map(|one| one.path.join(".").to_lowercase()).collect();
     let mut columns = HashSet::new();
     let bind_one = |scalar: Scalar| {
         let column = unused_name(&scalar.path.join("_"), &mut columns);
         let mut parameter = scalar.path.join(".");
-        let is_reserved = parameter == BATCH || OF_THE_EVENT.contains(&parameter.as_str());
-        let needs_pointer = is_reserved || !scalar.path.iter().all(is_identifier);
+        let is_item =
+            !values.arrays.is_empty() && (scalar.path[0] == "item" || parameter == "item_index");
+        let is_reserved =
+            is_item || parameter == BATCH || OF_THE_EVENT.contains(&parameter.as_str());
+        let needs_pointer = is_reserved || !scalar.path.iter().all(|key| is_identifier(key));
         if needs_pointer {
             let ascii: String = column.chars().filter(char::is_ascii).collect();
             parameter = unused_name(format!("field_{ascii}").trim_matches('_'), &mut parameters);
         }
-        Binding { scalar, parameter, needs_pointer, column }
+        let pointer = needs_pointer.then(|| pointer_to(&scalar.path));
+        Binding { is_optional: scalar.count < samples, scalar, parameter, pointer, column }
     };
-    scalars.into_iter().map(bind_one).collect()
-}
-
-/// An SQL name that resembles `wanted`. Adds it to `taken`, which holds names in lowercase.
-fn unused_name(wanted: &str, taken: &mut HashSet<String>) -> String {
-    let mut base: String =
-        wanted.chars().map(|c| if c.is_alphanumeric() { c } else { '_' }).collect();
-    while base.len() > MAX_NAME_BYTES {
-        base.pop();
+    let mut scalars: Vec<_> = all.into_iter().map(bind_one).collect();
+    let arrays = scalars.split_off(values.scalars.len());
+    if scalars.is_empty() {
+        scalars.push(Binding::event_id());
     }
-    let (mut name, mut number) = (base.clone(), 1);
-    while name.is_empty() || !taken.insert(name.to_lowercase()) {
-        number += 1;
-        name = format!("{base}_{number}");
-    }
-    name
+    (scalars, arrays)
 }
 
-fn quoted(name: &str, kind: &Kind) -> String {
-    let quote = if kind.feature == "mysql" { "`" } else { "\"" };
-    format!("{quote}{}{quote}", name.replace(quote, &quote.repeat(2)))
-}
-
-fn create_table(name: &str, bindings: &[Binding], kind: &Kind) -> String {
-    let (time, options) = match kind.feature {
-        // MySQL 5.7 defaults to latin1.
-        "mysql" => ("DATETIME(6)", " DEFAULT CHARSET = utf8mb4"),
-        "postgres" => ("TIMESTAMPTZ", ""),
-        _ => ("DATETIME", ""),
-    };
-    let define = |binding: &Binding| {
-        let sql_type = match binding.scalar.value_type {
-            Some(ValueType::Boolean) => "BOOLEAN",
-            Some(ValueType::Integer) => "BIGINT",
-            Some(ValueType::Decimal { scale }) => &format!("DECIMAL(38, {scale})"),
-            Some(ValueType::Time) => time,
-            Some(ValueType::Text) | None => "TEXT",
+/// Binds the values in an array's elements. A scalar element of `tags` gets the column `tag`.
+fn bind_elements(path: &[String], array: &Array, aliases: &mut HashSet<String>) -> Vec<Binding> {
+    let bind_one = |scalar: &Scalar| {
+        let keys = &scalar.path[path.len() + 1..];
+        let pointer = keys.iter().any(|key| !is_identifier(key)).then(|| pointer_to(keys));
+        let (parameter, column) = match keys {
+            [] => ("item".into(), children::singular(&path[path.len() - 1]).into()),
+            _ if pointer.is_some() => {
+                (format!("item.{}", unused_name("field", aliases)), keys.join("_"))
+            }
+            _ => (format!("item.{}", keys.join(".")), keys.join("_")),
         };
-        format!("{} {sql_type}", quoted(&binding.column, kind))
+        let is_optional = scalar.count < array.elements;
+        Binding { scalar: scalar.clone(), parameter, pointer, is_optional, column }
     };
-    let columns: Vec<_> = bindings.iter().map(define).collect();
-    format!("CREATE TABLE {name} ({}){options};", columns.join(", "))
-}
-
-/// A table that is named like the event type and has several of the columns, or else one that has
-/// all of them.
-fn matching_table(
-    columns: &[Column],
-    bindings: &[Binding],
-    event_type: &str,
-) -> Option<(String, Vec<Binding>)> {
-    let mut tables: BTreeMap<&str, Vec<Binding>> = BTreeMap::new();
-    for Column { table_name, name, .. } in columns {
-        let exact = bindings.iter().find(|binding| binding.column.eq_ignore_ascii_case(name));
-        let similar = || bindings.iter().find(|one| normalize(&one.column) == normalize(name));
-        if let Some(binding) = exact.or_else(similar)
-            && !NOT_YOURS.iter().any(|start| table_name.starts_with(start))
-        {
-            let binding = Binding { column: name.clone(), ..binding.clone() };
-            tables.entry(table_name).or_default().push(binding);
-        }
-    }
-    let shared_words = |table: &str| {
-        let words = event_type.split(|c: char| !c.is_alphanumeric()).filter(|word| word.len() > 2);
-        words.filter(|word| table.to_lowercase().contains(&word.to_lowercase())).count()
-    };
-    let (name, found) = tables
-        .into_iter()
-        .filter(|(table, found)| {
-            found.len() == bindings.len() || (found.len() > 1 && shared_words(table) > 0)
-        })
-        .max_by_key(|(table, found)| (shared_words(table), found.len()))?;
-    Some((name.to_owned(), found))
+    array.values.scalars.iter().map(bind_one).collect()
 }
 
 #[cfg(test)]
@@ -245,7 +289,7 @@ mod tests {
 
     #[test]
     fn the_payload_goes_into_the_table_that_fits() {
-        let payload = r#"{"order_id":7,"amount":9,"customer":{"name":"x"},"items":[1]}"#;
+        let payload = r#"{"order_id":7,"amount":9,"customer":{"name":"x"},"items":[]}"#;
         let tables = [
             ("held_message", "order_id"),
             ("log", "amount"),

@@ -1,22 +1,28 @@
-//! The scalar values in the payloads of one event type, and the column types they need.
+//! The values and arrays in the payloads of one event type, and the column types they need.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 
-use super::fields::is_time;
+use super::fields::{is_key, is_time};
 use crate::event::json::{Json, Node};
 use crate::event::{Event, below};
 
 const MIN_DECIMAL_SCALE: usize = 6;
 /// Leaves 20 of a column's 38 digits for the integer part.
 const MAX_DECIMAL_SCALE: usize = 18;
+/// Larger numeric keys are taken for ids, which iterating over the values would lose.
+const MAX_LIST_KEY: u64 = 99;
 
 #[derive(Clone, Copy, PartialEq)]
 pub enum ValueType {
     Boolean,
     Integer,
-    Decimal { scale: usize },
+    Decimal {
+        scale: usize,
+    },
     Time,
     Text,
+    /// A string that contains NUL.
+    Binary,
 }
 
 impl ValueType {
@@ -29,6 +35,7 @@ impl ValueType {
             }
             (Self::Decimal { .. }, Self::Integer) => self,
             (Self::Integer, Self::Decimal { .. }) => other,
+            (Self::Binary, _) | (_, Self::Binary) => Self::Binary,
             _ => Self::Text,
         }
     }
@@ -42,6 +49,42 @@ pub struct Scalar {
     pub value_type: Option<ValueType>,
     /// The number of samples in which it has a value.
     pub count: usize,
+    /// The number of samples in which it is `""`.
+    pub empty: usize,
+}
+
+impl Scalar {
+    pub fn is_key(&self) -> bool {
+        self.path.last().is_some_and(|name| is_key(name))
+    }
+
+    /// `""` stands for a missing number or time, and is text otherwise.
+    fn resolve_empty(&mut self) {
+        use ValueType::{Decimal, Integer, Text, Time};
+        if self.empty > 0 && !matches!(self.value_type, Some(Integer | Decimal { .. } | Time)) {
+            self.value_type = Some(self.value_type.map_or(Text, |old| old.widen(Text)));
+            self.count += self.empty;
+        }
+    }
+}
+
+#[derive(Default)]
+pub struct Array {
+    /// The number of samples that have it.
+    pub count: usize,
+    /// The number of elements in all samples.
+    pub elements: usize,
+    /// The values in the elements. Their paths have `*` for the index.
+    pub values: Values,
+}
+
+fn is_list_key(key: &str) -> bool {
+    key.parse::<u64>().is_ok_and(|index| index <= MAX_LIST_KEY && index.to_string() == key)
+}
+
+pub fn is_identifier(name: &str) -> bool {
+    name.starts_with(|first: char| first.is_ascii_alphabetic() || first == '_')
+        && name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_')
 }
 
 pub fn pointer_to(path: &[String]) -> String {
@@ -51,6 +94,7 @@ pub fn pointer_to(path: &[String]) -> String {
 #[derive(Default)]
 pub struct Values {
     pub scalars: Vec<Scalar>,
+    pub arrays: BTreeMap<Vec<String>, Array>,
     /// The paths of values that do not fit a column.
     pub left_out: BTreeSet<Vec<String>>,
     objects: BTreeSet<Vec<String>>,
@@ -63,15 +107,48 @@ impl Values {
         for event in events {
             values.collect(&event.payload.fields(), &[], ignored);
         }
-        let Self { scalars, left_out, objects, .. } = &mut values;
-        scalars.retain(|one| !left_out.contains(&one.path) && !objects.contains(&one.path));
+        values.resolve();
+        let Self { arrays, left_out, .. } = &mut values;
+        arrays.retain(|path, Array { values, .. }| {
+            values.resolve();
+            // `for_each` does not nest.
+            left_out.extend(values.arrays.keys().chain(&values.left_out).cloned());
+            if values.scalars.is_empty() {
+                left_out.insert(path.clone());
+            }
+            !values.scalars.is_empty()
+        });
         values
+    }
+
+    /// Leaves out the fields whose shape differs between samples.
+    fn resolve(&mut self) {
+        let Self { scalars, arrays, left_out, objects, .. } = self;
+        left_out.extend(arrays.keys().filter(|path| objects.contains(*path)).cloned());
+        scalars.retain_mut(|one| {
+            one.resolve_empty();
+            let is_container = objects.contains(&one.path) || arrays.contains_key(&one.path);
+            if is_container && one.count > 0 {
+                left_out.insert(one.path.clone());
+            }
+            !is_container && !left_out.contains(&one.path)
+        });
+        arrays.retain(|path, _| !left_out.contains(path));
     }
 
     fn collect(&mut self, json: &Json<'_>, path: &[String], ignored: &[String]) {
         let value_type = match (&json.node, path.last()) {
             _ if ignored.contains(&pointer_to(path)) => return self.leave_out(path),
-            // Numeric keys are data, as in a PHP list with gaps, and differ in the next event.
+            (Node::Array(elements), Some(_)) => {
+                return self.collect_array(elements.iter(), path, ignored);
+            }
+            // PHP encodes a list with gaps as an object.
+            (Node::Object(members), Some(_))
+                if !members.is_empty() && members.iter().all(|(key, _)| is_list_key(key)) =>
+            {
+                return self.collect_array(members.iter().map(|(_, value)| value), path, ignored);
+            }
+            // Other numeric keys are data, and differ in the next event.
             (Node::Object(members), _)
                 if members.iter().any(|(key, _)| key.parse::<u64>().is_ok())
                     && !path.is_empty() =>
@@ -85,8 +162,9 @@ impl Values {
                 }
                 return;
             }
-            (Node::Array(_), _) | (_, None) => return self.leave_out(path),
-            (Node::String(text), _) if text.contains('\0') => return self.leave_out(path),
+            (_, None) => return self.leave_out(path),
+            (Node::String(text), _) if text.contains('\0') => Some(ValueType::Binary),
+            (Node::String(text), _) if text.is_empty() => None,
             (_, Some(key)) if is_time(key, json) => Some(ValueType::Time),
             (Node::Number(text), _) if text.parse::<i64>().is_ok() => Some(ValueType::Integer),
             (Node::Number(text), _) => {
@@ -103,10 +181,26 @@ impl Values {
             self.scalars.push(Scalar { path: path.to_vec(), ..Scalar::default() });
             self.scalars.len() - 1
         });
+        self.scalars[index].empty += usize::from(json.as_str() == Some(""));
         if let Some(new) = value_type {
             let scalar = &mut self.scalars[index];
             scalar.value_type = Some(scalar.value_type.map_or(new, |old| old.widen(new)));
             scalar.count += 1;
+        }
+    }
+
+    fn collect_array<'a>(
+        &mut self,
+        elements: impl Iterator<Item = &'a Json<'a>>,
+        path: &[String],
+        ignored: &[String],
+    ) {
+        let array = self.arrays.entry(path.to_vec()).or_default();
+        let path = [path, &["*".into()]].concat();
+        array.count += 1;
+        for element in elements {
+            array.elements += 1;
+            array.values.collect(element, &path, ignored);
         }
     }
 
