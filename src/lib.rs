@@ -85,3 +85,6 @@ pub use cli::main;
 pub use config::{Config, ConfigError};
 pub use service::{RunningService, Service, ServiceError};
 pub use store::Connection;
+// Earlier releases exported these.
+#[doc(hidden)]
+pub use {diesel, store::DbConnection};

@@ -256,6 +256,9 @@ async fn metrics(shared: &Shared) -> HttpResponse {
     };
     metrics.set_troubles(&troubles(&scene).await);
     let view = eye.look().await;
+    if let Some(view) = &view {
+        metrics.set_in_flight(&shared.seen.queues, view);
+    }
     let rendered = metrics.render(&board.statuses(), view.as_ref(), event_types, eye.connections());
     let openmetrics = "application/openmetrics-text; version=1.0.0; charset=utf-8";
     HttpResponse::Ok().insert_header((CONTENT_TYPE, openmetrics)).body(rendered)
@@ -302,6 +305,9 @@ async fn status(shared: &Shared) -> HttpResponse {
     let (connections, idle) = insight.eye.connections();
     let view = insight.eye.look().await;
     let memory = view.as_ref().map(|view| view.status.memory);
+    let queues = shared.seen.queues.iter().zip(view.iter().flat_map(|view| &view.status.queues));
+    let queues: Vec<_> =
+        queues.map(|(queue, messages)| json!({ "queue": queue, "in_flight": messages })).collect();
     let closed = view.map(|view| {
         let types = insight.event_types.iter().zip(view.status.types);
         types.filter(|(_, seen)| seen.is_closed).map(|(name, _)| name).collect::<Vec<_>>()
@@ -311,6 +317,7 @@ async fn status(shared: &Shared) -> HttpResponse {
         &json!({
             "actors": insight.board.statuses(),
             "messages_in_memory": memory,
+            "queues": queues,
             "closed_event_types": closed,
             "pool": { "connections": connections, "idle": idle },
             "troubles": troubles,

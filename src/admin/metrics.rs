@@ -84,6 +84,8 @@ metrics! {
     held_oldest_seconds: Gauges = add("held_message_oldest_age_seconds", "Time since the oldest held message was held first, by reason");
     held_again: Counters<2> = add("held_again", "Held messages that were taken and are held again, by reason");
     from_table: Counters = add("held_applied", "Held messages that were applied");
+    held_retries: Counters = add("held_retries", "Retries of held messages, by outcome");
+    in_flight: Gauges = add("in_flight_messages", "Messages of a queue that wait in memory");
     held_bytes: Gauge = add("held_bytes", "Bytes of held messages");
     purged_claims: Counters = add("purged_claims", "Claims deleted");
     horizon_seconds: Gauges = add("horizon_timestamp_seconds", "The de-duplication horizon, in seconds since 1970");
@@ -180,6 +182,7 @@ impl Metrics {
                 let of = [("event_type", Label::new(event_type))];
                 if *from_table {
                     self.from_table.get_or_create(&of).inc();
+                    self.count_retry("applied");
                 }
                 self.settle_seconds.get_or_create(&of).observe(waited.as_secs_f64());
                 self.count(event_type, "applied");
@@ -193,6 +196,11 @@ impl Metrics {
             Observation::HeldAgain { queue, reason, .. } => {
                 let of = [("queue", Label::new(queue)), ("reason", Label::new(reason.as_str()))];
                 self.held_again.get_or_create(&of).inc();
+                self.count_retry(if reason.is_for_a_person() {
+                    "quarantined"
+                } else {
+                    "postponed"
+                });
             }
             Observation::Deleted { queue, .. } => {
                 _ = self.deleted.get_or_create(&of(queue)).inc();
@@ -243,6 +251,17 @@ impl Metrics {
     fn count(&self, event_type: &str, outcome: &'static str) {
         let of = [("event_type", Label::new(event_type)), ("outcome", Label::new(outcome))];
         self.outcomes.get_or_create(&of).inc();
+    }
+
+    fn count_retry(&self, outcome: &str) {
+        self.held_retries.get_or_create(&[("outcome", Label::new(outcome))]).inc();
+    }
+
+    /// Records how many messages of each queue wait in memory.
+    pub fn set_in_flight(&self, queues: &[String], view: &View) {
+        for (queue, messages) in queues.iter().zip(&view.status.queues) {
+            self.in_flight.get_or_create(&[("queue", Label::new(queue))]).set(*messages as i64);
+        }
     }
 
     /// Tells which parts do not work, and that others work again.

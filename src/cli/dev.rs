@@ -149,7 +149,7 @@ fn own_address(
     })
 }
 
-fn describe(observation: &Observation<'_>) -> Option<String> {
+pub fn describe(observation: &Observation<'_>) -> Option<String> {
     Some(match observation {
         Observation::Applied { event_id, message_id, .. } => {
             format!("{message_id}: event {event_id:?} applied")

@@ -13,7 +13,9 @@ use crate::by_hand::{event_json, state, time, unsent};
 use crate::config::Config;
 use crate::event::hex;
 use crate::outbox::message_key;
-use crate::store::{Deed, EventRecord, MAX_HELD, OutboxMessage, StoredClaim, inspect as look_up};
+use crate::store::{
+    Deed, EventRecord, MAX_HELD, OutboxMessage, StoredClaim, find_held, inspect as look_up,
+};
 
 #[derive(Args)]
 pub struct InspectArguments {
@@ -33,6 +35,11 @@ pub fn inspect(file: &Path, arguments: &InspectArguments) -> Result<(), Failure>
     match arguments.json {
         true => {
             let mut object = event_json(id, &record);
+            for (index, brief) in record.held.iter().enumerate() {
+                if let Some(held) = tables.read(|tx, consumer| find_held(tx, consumer, brief.id))? {
+                    object["held"][index] = held.json();
+                }
+            }
             object["outbox"] = outbox.iter().map(OutboxMessage::json).collect();
             println!("{object}");
         }

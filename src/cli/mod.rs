@@ -24,6 +24,7 @@ mod pause;
 mod purge;
 mod reload;
 mod run;
+mod sandbox;
 mod send;
 mod tables;
 mod try_event;
@@ -76,7 +77,7 @@ enum Command {
     Demo,
     /// Run the configured service with emulated queues, to try events by hand; writes a configuration where
     /// there is none
-    Dev,
+    Dev(sandbox::SandboxArguments),
     /// Consume the configured queues until SIGTERM or SIGINT
     Run,
     /// Serve an in-memory CMQ
@@ -159,7 +160,10 @@ pub fn main(service: Service) -> ExitCode {
         Command::Init(arguments) => init::init(&file, arguments),
         Command::New(arguments) => new::new(&arguments),
         Command::Demo => demo::demo(),
-        Command::Dev => dev::dev(service, &file),
+        Command::Dev(arguments) if arguments.are_given() => {
+            sandbox::sandbox(&arguments, is_default_file)
+        }
+        Command::Dev(_) => dev::dev(service, &file),
         Command::Run => run::run(service, &file),
         Command::Emulator(arguments) => emulator::emulator(arguments),
         Command::Send(arguments) => send::send(&file, arguments),

@@ -34,7 +34,8 @@ pub(super) async fn make_ready(
 ) -> Result<u32, ServiceError> {
     let store = config.store_with(1);
     until_connected(config, &store, window).await?;
-    store.run(bring_up_to_date).await??;
+    let may_migrate = !config.places.legacy.skips_migrations;
+    store.run(move |store| bring_up_to_date(store, may_migrate)).await??;
     store.run(move |store| migrate_own(store, migrations.as_deref())).await??;
     let (consumer, retention) = (config.consumer.clone(), config.retention.clone());
     let types = event_types.to_vec();
@@ -138,10 +139,13 @@ async fn until_connected(
 }
 
 /// Tables that are not up to date are brought up to date, if this user may.
-fn bring_up_to_date(store: &Store) -> Result<(), ServiceError> {
+fn bring_up_to_date(store: &Store, may_migrate: bool) -> Result<(), ServiceError> {
     let outcome = store.run_alone(|connection| match tables_state(connection) {
         Ok(TablesState::UpToDate) => Ok(None),
         Ok(TablesState::Newer(version)) => Err(newer_tables(version)),
+        Ok(TablesState::Old) if !may_migrate => {
+            Err("database.migrate_at_start is false; run `hapax migrate`".to_owned())
+        }
         Ok(TablesState::Old) => migrate(connection).map(Some).map_err(|error| {
             format!("{error}; run `hapax migrate` with a user who may create tables")
         }),

@@ -64,6 +64,9 @@ struct FilterArguments {
     /// Only such as wait for a person
     #[arg(long)]
     for_a_person: bool,
+    /// Only in this state
+    #[arg(long, hide = true, value_parser = ["retrying", "quarantined"])]
+    state: Option<String>,
     /// Only held for longer than this, such as 30m, 2h or 7d
     #[arg(long, value_name = "AGE", value_parser = humantime::parse_duration)]
     older_than: Option<Duration>,
@@ -71,7 +74,8 @@ struct FilterArguments {
 
 fn reason(text: &str) -> Result<&'static str, String> {
     let words = || format!("one of {}", HoldReason::ALL.map(HoldReason::as_str).join(", "));
-    HoldReason::named(text).map(HoldReason::as_str).ok_or_else(words)
+    let former = ["rescued", "retries_exhausted"].into_iter().find(|name| *name == text);
+    HoldReason::named(text).map(HoldReason::as_str).or(former).ok_or_else(words)
 }
 
 impl FilterArguments {
@@ -84,6 +88,7 @@ impl FilterArguments {
             event_type: self.event_type.clone(),
             cause: self.cause,
             for_a_person: self.for_a_person,
+            is_retrying: self.state.as_ref().map(|state| state == "retrying"),
             reason: self.reason,
             held_before: self.older_than.and_then(before),
             ..HeldFilter::default()
@@ -111,7 +116,7 @@ struct RetryArguments {
     /// As listed
     #[arg(
         required_unless_present = "all",
-        conflicts_with_all = ["all", "queue", "event_type", "reason", "cause", "for_a_person", "older_than"]
+        conflicts_with_all = ["all", "queue", "event_type", "reason", "cause", "for_a_person", "state", "older_than"]
     )]
     ids: Vec<i64>,
     /// All that the filters let through
@@ -123,6 +128,9 @@ struct RetryArguments {
     /// looked, and it was not
     #[arg(long)]
     not_applied: bool,
+    /// As --not-applied, except for messages that are held as unclear
+    #[arg(long, hide = true)]
+    past_horizon: bool,
     /// Apply this payload, a file with JSON, instead of the message's own; other held messages
     /// of the event are then compared with what came here
     #[arg(long, value_name = "FILE", conflicts_with = "all")]
@@ -358,7 +366,8 @@ fn retry_one(
     arguments: &RetryArguments,
     payload: Option<&Payload>,
 ) -> Result<(bool, String), Failure> {
-    let was_not_applied = arguments.not_applied;
+    let was_not_applied = arguments.not_applied
+        || arguments.past_horizon && message.reason != HoldReason::Unclear.as_str();
     let name = who();
     let person = Person { name: &name, note: &arguments.note };
     let correction = payload.map(|payload| Correction { payload, person });

@@ -17,9 +17,17 @@ pub fn show(
 ) -> Result<(), Failure> {
     let by_hand = by_hand(service, tables)?;
     let beside = tables.read(|tx, _| Beside::look(tx, &by_hand, message))?;
-    match as_object {
-        true => println!("{}", beside.json()),
-        false => print(&beside),
+    if as_object {
+        let mut object = beside.json();
+        if let Ok(event) = &beside.event {
+            let rule =
+                tables.config.retention.iter().find(|rule| rule.event_type == event.event_type);
+            let event_time = rule.and_then(|rule| rule.event_time.time_of(event).ok());
+            object["incoming"]["event_time"] = event_time.map(time_utc).into();
+        }
+        println!("{object}");
+    } else {
+        print(&beside);
     }
     Ok(())
 }

@@ -74,6 +74,8 @@ pub struct HeldFilter {
     pub cause: Option<i64>,
     /// Only such as wait for a person.
     pub for_a_person: bool,
+    /// Only those with, or only those without, a scheduled retry.
+    pub is_retrying: Option<bool>,
     /// For this reason.
     pub reason: Option<&'static str>,
     /// Not such as may have taken effect.
@@ -137,9 +139,19 @@ fn chosen<'a>(
     if filter.for_a_person {
         query = query.filter(h::next_try.is_null());
     }
-    if let Some(reason) = filter.reason {
-        query = query.filter(h::reason.eq(reason));
-    }
+    query = match filter.is_retrying {
+        Some(true) => query.filter(h::next_try.is_not_null()),
+        Some(false) => query.filter(h::next_try.is_null()),
+        None => query,
+    };
+    query = match filter.reason {
+        // Rows from earlier releases keep the old name.
+        Some("given_up" | "retries_exhausted") => {
+            query.filter(h::reason.eq("given_up").or(h::reason.eq("retries_exhausted")))
+        }
+        Some(reason) => query.filter(h::reason.eq(reason)),
+        None => query,
+    };
     if filter.but_unclear {
         query = query.filter(h::reason.ne(super::HoldReason::Unclear.as_str()));
     }

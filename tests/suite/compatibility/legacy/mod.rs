@@ -2,6 +2,7 @@
 
 mod commands;
 mod configuration;
+mod operations;
 mod statements;
 
 use std::process::Command;

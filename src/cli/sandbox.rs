@@ -1,0 +1,93 @@
+//! `hapax dev --listen` and `--data`: a built-in service that needs no configuration file.
+
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use clap::Args;
+use diesel::connection::SimpleConnection;
+
+use super::dev::describe;
+use super::{Failure, logging, quiet_log};
+use crate::config::Config;
+use crate::emulator::{Emulator, EmulatorOptions};
+use crate::service::Service;
+use crate::signals::stop_requested;
+
+const CONFIGURATION: &str = r#"
+consumer = "dev"
+database.url = "${DATABASE}"
+credentials = { secret_id = "emulator", secret_key = "emulator" }
+queue = [{ name = "orders", endpoint = "${ENDPOINT}" }]
+[[applier]]
+event_type = "points.awarded"
+sql = """INSERT INTO account (id, balance) VALUES (:account_id, :points)
+         ON CONFLICT (id) DO UPDATE SET balance = balance + :points"""
+rows = 1
+"#;
+const TABLE: &str =
+    "CREATE TABLE IF NOT EXISTS account (id INTEGER PRIMARY KEY, balance INTEGER NOT NULL)";
+const EXAMPLE: &str =
+    r#"{"event_id":"evt-1","event_type":"points.awarded","payload":{"account_id":1,"points":10}}"#;
+
+#[derive(Args)]
+pub struct SandboxArguments {
+    /// Address of the emulator; port 0 picks a free one
+    #[arg(long, hide = true, value_name = "ADDRESS")]
+    listen: Option<SocketAddr>,
+    /// Keep the database in this folder instead of a temporary one
+    #[arg(long, hide = true, value_name = "FOLDER")]
+    data: Option<PathBuf>,
+}
+
+impl SandboxArguments {
+    pub fn are_given(&self) -> bool {
+        self.listen.is_some() || self.data.is_some()
+    }
+}
+
+pub fn sandbox(arguments: &SandboxArguments, is_default_file: bool) -> Result<(), Failure> {
+    if !is_default_file {
+        return Err(Failure::usage("--listen and --data cannot be used with --config"));
+    }
+    let _log = logging::set_up(&quiet_log())?;
+    let temporary = tempfile::tempdir().map_err(Failure::running)?;
+    let folder = arguments.data.as_deref().unwrap_or(temporary.path());
+    std::fs::create_dir_all(folder)
+        .map_err(|error| Failure::usage(format!("cannot create {}: {error}", folder.display())))?;
+    let listen = arguments.listen.unwrap_or(SocketAddr::from(([127, 0, 0, 1], 19324)));
+    actix::System::new().block_on(serve(listen, folder))
+}
+
+async fn serve(listen: SocketAddr, folder: &Path) -> Result<(), Failure> {
+    let queues = vec!["orders:visibility_timeout=30".parse().map_err(Failure::running)?];
+    let options = EmulatorOptions { listen, credentials: None, queues, topics: Vec::new() };
+    let emulator = Emulator::start(options).map_err(|error| {
+        Failure::running(format!("cannot listen on {listen}: {error}; change --listen"))
+    })?;
+    let endpoint = emulator.endpoint();
+    let database = format!("sqlite://{}", folder.join("dev.db").display());
+    let variable =
+        |name: &str| Some(if name == "ENDPOINT" { &endpoint } else { &database }.clone());
+    let config = Config::parse(Path::new(""), CONFIGURATION, variable).map_err(Failure::usage)?;
+    let created = config.store().run_alone(|connection| connection.batch_execute(TABLE));
+    created.map_err(Failure::running)?.map_err(Failure::running)?;
+
+    let service = Service::new().observe(Arc::new(|observation| {
+        if let Some(text) = describe(observation) {
+            println!("{text}");
+        }
+    }));
+    let running = service.start(config).map_err(Failure::running)?;
+    running.ready().await.map_err(Failure::running)?;
+    let stop = stop_requested();
+    println!("emulator: {endpoint}, queue orders, any credentials");
+    println!("database: {database}, table account");
+    println!("service:  running, applies points.awarded; Ctrl-C stops it");
+    println!("\nSend an event from another terminal:\n");
+    println!("  hapax send --endpoint {endpoint} --queue orders '{EXAMPLE}'\n");
+    stop.await;
+    running.drain().await;
+    emulator.stop().await;
+    Ok(())
+}
