@@ -147,6 +147,11 @@ impl Statement {
         self.sql(|_| indexes.next().map(&mut replace).unwrap_or_default())
     }
 
+    /// Whether it has a SELECT, or a VALUES list in parentheses.
+    pub fn contains_query(&self) -> bool {
+        self.tokens.iter().any(|token| token.is("SELECT") || token.depth > 0 && token.is("VALUES"))
+    }
+
     /// Whether it has a division, whose result depends on the types of the operands.
     pub fn divides(&self) -> bool {
         self.tokens.iter().any(|token| token.is("/|%"))

@@ -9,7 +9,10 @@ use serde::Deserialize;
 use super::{application, database, deliver};
 use crate::common::{Database, Kind};
 
-crate::on_each_database!(every_value_is_stored_exactly_or_rejected);
+crate::on_each_database!(
+    every_value_is_stored_exactly_or_rejected,
+    long_text_passes_through_a_derived_table
+);
 
 #[derive(Deserialize)]
 struct Matrix {
@@ -59,6 +62,18 @@ async fn every_value_is_stored_exactly_or_rejected(kind: Kind) {
         wrong.len(),
         wrong.join("\n")
     );
+}
+
+async fn long_text_passes_through_a_derived_table(kind: Kind) {
+    let case = Case {
+        column: if kind == Kind::Mysql { "LONGTEXT CHARACTER SET utf8mb4" } else { "TEXT" }.into(),
+        sql: Some("INSERT INTO t SELECT :id, v FROM (SELECT :v AS v) AS given".into()),
+        ..Case::default()
+    };
+    let text = "茶'?\\".repeat(70_000);
+    let stored =
+        case.run(&database(kind), &[&serde_json::to_string(&text).unwrap()]).remove(0).unwrap();
+    assert!(stored == text, "{} of {} bytes", stored.len(), text.len());
 }
 
 /// Whether a rejection has the field, the expected type and a remedy.

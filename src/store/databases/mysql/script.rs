@@ -26,6 +26,10 @@ use crate::store::value::{TIME_FORMAT, Value};
 /// Below MariaDB's default `max_allowed_packet`. A larger batch runs statement by statement.
 const MAX_BLOCK_BYTES: usize = 15 << 20;
 
+/// MySQL 8 types the parameter in `FROM (SELECT ?) AS t` as VARCHAR(16383), and truncates a longer
+/// value without a warning. A literal keeps its length.
+const MAX_DERIVED_BYTES: usize = 16_383;
+
 impl Scripts for MysqlConnection {
     fn plan(&mut self, steps: &[Step]) -> QueryResult<Plan> {
         let (mut steps, mut targets, mut types) = (steps.to_vec(), Vec::new(), Types::default());
@@ -133,12 +137,14 @@ fn execute(
     values: &[Value<'_>],
     tag: &str,
 ) -> QueryResult<usize> {
-    if statement.verb() == Verb::Change && !statement.returns_rows() {
-        return Tagged { bound: Bound::new(statement, values), tag }.execute(connection);
+    let with_literals = || statement.sql_by_position(|index| literal(&values[index]));
+    if statement.verb() != Verb::Change || statement.returns_rows() {
+        return connection.batch_execute(&with_literals()).map(|()| 0);
     }
-    connection
-        .batch_execute(&statement.sql_by_position(|index| literal(&values[index])))
-        .map(|()| 0)
+    if values.iter().any(|value| value.size() > MAX_DERIVED_BYTES) && statement.contains_query() {
+        return diesel::sql_query(with_literals()).execute(connection);
+    }
+    Tagged { bound: Bound::new(statement, values), tag }.execute(connection)
 }
 
 fn prepare(connection: &mut MysqlConnection, statement: &Statement) -> QueryResult<()> {
