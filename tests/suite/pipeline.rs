@@ -93,11 +93,8 @@ async fn one_bad_event_does_not_fail_its_neighbours(kind: Kind) {
     assert_eq!(held, ["failing", "rejected"], "an account may still come, a number will not");
     let mut details = setting.database.texts("SELECT detail AS value FROM held_message");
     details.sort();
-    let no_number = match kind {
-        Kind::Postgres => "invalid input syntax for type bigint: \"many\"",
-        _ => "/points of the payload holds no number",
-    };
-    assert!(details.iter().any(|detail| detail == no_number), "{details:?}");
+    let no_number = "/points of the payload is a string that is not a number";
+    assert!(details.iter().any(|detail| detail.starts_with(no_number)), "{details:?}");
     assert!(details.iter().any(|detail| detail == "statement 1 changed 0 rows instead of 1"));
 }
 
