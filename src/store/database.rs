@@ -153,6 +153,7 @@ pub trait Database: Scripts {
     fn concerns(&mut self) -> QueryResult<Vec<String>>;
 
     /// What of the user's tables is seldom meant so, one sentence each.
+    #[cfg_attr(not(feature = "cli"), allow(dead_code, reason = "only `check` reports them"))]
     fn notes(&mut self) -> QueryResult<Vec<String>> {
         Ok(Vec::new())
     }

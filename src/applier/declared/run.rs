@@ -61,7 +61,7 @@ impl DeclaredApplier {
             match prepared.values(event, payload, self.storage) {
                 Ok(values) => rows.push((index, values)),
                 Err(reason) => {
-                    failures.push(Failure { event: index, class: ErrorClass::Never, reason })
+                    failures.push(Failure { event: index, class: ErrorClass::Never, reason });
                 }
             }
         }

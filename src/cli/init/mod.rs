@@ -275,7 +275,7 @@ fn print_draft(Draft { event_type, table, children, left_out, .. }: &Draft) {
         match table {
             Table::Known(name) => println!("\nThe elements of {array} go into your table {name}."),
             Table::New(sql) => {
-                println!("\nCreate this table for the elements of {array}:\n\n  {sql}")
+                println!("\nCreate this table for the elements of {array}:\n\n  {sql}");
             }
         }
     }

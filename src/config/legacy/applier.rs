@@ -4,7 +4,8 @@ use toml::Spanned;
 use toml::de::DeValue;
 
 use super::section::{NO_SPAN, Section, array, string, table};
-use super::sql::{Backend, Parameter, Rewriter, SqlType};
+use super::sql::{Parameter, Rewriter, SqlType};
+use crate::sql::Dialect;
 
 const EVENT_FIELDS: [(&str, SqlType); 4] = [
     ("event_id", SqlType::Text),
@@ -13,12 +14,12 @@ const EVENT_FIELDS: [(&str, SqlType); 4] = [
     ("message_id", SqlType::Text),
 ];
 
-/// `backend` is `None` if the database URL is invalid, which the parser reports.
-pub fn translate(applier: &mut Section<'_, '_>, backend: Option<Backend>, has_zone: bool) {
+/// `dialect` is `None` if the database URL is invalid, which the parser reports.
+pub fn translate(applier: &mut Section<'_, '_>, dialect: Option<Dialect>, has_zone: bool) {
     let has_statements = applier.get("statement").is_some();
     if has_statements {
-        statements(applier, backend);
-        if backend == Some(Backend::Postgres) && !has_zone {
+        statements(applier, dialect);
+        if dialect == Some(Dialect::Postgres) && !has_zone {
             use_server_time_zone(applier);
         }
     }
@@ -60,8 +61,8 @@ fn rename_type(parameter: &mut Section<'_, '_>, has_statements: bool) {
     parameter.warn("type", format!("deprecated; write type = \"{current}\"{when}"));
 }
 
-fn statements(applier: &mut Section<'_, '_>, backend: Option<Backend>) {
-    let mut rewriter = Rewriter::new(backend.unwrap_or(Backend::Sqlite), parameters(applier));
+fn statements(applier: &mut Section<'_, '_>, dialect: Option<Dialect>) {
+    let mut rewriter = Rewriter::new(dialect.unwrap_or(Dialect::Sqlite), parameters(applier));
     applier.tables("statement", |section| statement(section, &mut rewriter));
     if let Some(statements) = applier.take("statement") {
         applier.warn("statement", "deprecated; write sql = [{ sql = \"…\", rows = 1 }, …]");

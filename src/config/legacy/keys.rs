@@ -8,8 +8,8 @@ use url::Url;
 use super::applier;
 use super::section::{NO_SPAN, Section, array, string, table};
 use super::settings::Settings;
-use super::sql::Backend;
 use crate::config::Supervision;
+use crate::store::DatabaseUrl;
 
 const STILL_APPLIED: &str = "deprecated; it still takes effect, but has no current equivalent";
 const MEMORY_LIMIT: &str = "max_memory_mib limits memory for all queues together";
@@ -17,10 +17,12 @@ const DAY_SECONDS: u64 = 86_400;
 
 pub fn translate(root: &mut Section<'_, '_>) -> Settings {
     let mut settings = Settings::default();
-    let (mut backend, mut has_zone) = (None, false);
+    let (mut dialect, mut has_zone) = (None, false);
     duration(root, "drain_timeout_seconds", "drain_timeout", 0..=3_600);
     root.table("database", |section| {
-        backend = section.text("url").as_deref().and_then(Backend::of_url);
+        dialect = section
+            .text("url")
+            .and_then(|url| Some(url.parse::<DatabaseUrl>().ok()?.kind().dialect));
         has_zone = section.get("time_zone").is_some();
         database(section, &mut settings);
     });
@@ -30,7 +32,7 @@ pub fn translate(root: &mut Section<'_, '_>) -> Settings {
     root.remove_if_empty("supervision");
     root.tables("queue", |section| queue(section, &mut settings));
     root.tables("retention", retention);
-    root.tables("applier", |section| applier::translate(section, backend, has_zone));
+    root.tables("applier", |section| applier::translate(section, dialect, has_zone));
     kept_payloads(root);
     settings
 }

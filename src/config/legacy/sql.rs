@@ -7,10 +7,10 @@
 use std::collections::BTreeSet;
 use std::ops::Range;
 
-use sqlparser::dialect::{Dialect, MySqlDialect, PostgreSqlDialect, SQLiteDialect};
+use sqlparser::dialect::{MySqlDialect, PostgreSqlDialect, SQLiteDialect};
 use sqlparser::tokenizer::{Location, Token, Tokenizer};
 
-use crate::store::DatabaseUrl;
+use crate::sql::Dialect;
 
 const ROWSET: &str = "batch";
 const BEFORE_TABLE: &str = "FROM JOIN USING STRAIGHT_JOIN";
@@ -18,32 +18,6 @@ const BEFORE_TABLE: &str = "FROM JOIN USING STRAIGHT_JOIN";
 const AFTER_TABLE: &str = "CROSS EXCEPT FETCH FOR FULL GROUP HAVING INNER INTERSECT JOIN LEFT \
     LIMIT NATURAL OFFSET ON ORDER RETURNING RIGHT SET STRAIGHT_JOIN TABLESAMPLE UNION USING WHERE \
     WINDOW";
-
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Backend {
-    Sqlite,
-    Postgres,
-    Mysql,
-}
-
-impl Backend {
-    pub fn of_url(url: &str) -> Option<Self> {
-        match url.parse::<DatabaseUrl>().ok()?.kind().feature {
-            "sqlite" => Some(Self::Sqlite),
-            "postgres" => Some(Self::Postgres),
-            "mysql" => Some(Self::Mysql),
-            _ => None,
-        }
-    }
-
-    fn dialect(self) -> &'static dyn Dialect {
-        match self {
-            Self::Sqlite => &SQLiteDialect {},
-            Self::Postgres => &PostgreSqlDialect {},
-            Self::Mysql => &MySqlDialect {},
-        }
-    }
-}
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum SqlType {
@@ -105,14 +79,14 @@ impl Parameter {
 
 /// Rewrites the statements of one applier.
 pub struct Rewriter {
-    backend: Backend,
+    dialect: Dialect,
     parameters: Vec<Parameter>,
     used: BTreeSet<String>,
 }
 
 impl Rewriter {
-    pub fn new(backend: Backend, parameters: Vec<Parameter>) -> Self {
-        Self { backend, parameters, used: BTreeSet::new() }
+    pub fn new(dialect: Dialect, parameters: Vec<Parameter>) -> Self {
+        Self { dialect, parameters, used: BTreeSet::new() }
     }
 
     /// The parameters that the rewritten statements bind.
@@ -123,12 +97,12 @@ impl Rewriter {
     /// The name of a second parameter with the value's JSON text, where one is needed: SQLite got
     /// a `numeric` as text, so it stored the trailing zero of 19.90 and computed 5.0 / 2 as 2.5.
     pub fn source_text_name(&self, parameter: &Parameter) -> Option<String> {
-        (self.backend == Backend::Sqlite && parameter.sql_type == SqlType::Numeric)
+        (self.dialect == Dialect::Sqlite && parameter.sql_type == SqlType::Numeric)
             .then(|| format!("{}__text", parameter.name))
     }
 
     pub fn rewrite(&mut self, sql: &str, is_batch: bool) -> Result<String, String> {
-        let tokens = tokenize(sql, self.backend)?;
+        let tokens = tokenize(sql, self.dialect)?;
         let edits = if is_batch { self.rowsets(sql, &tokens)? } else { self.casts(&tokens)? };
         let (mut rewritten, mut copied) = (String::new(), 0);
         for (range, replacement) in edits {
@@ -207,13 +181,13 @@ impl Rewriter {
         let wide = |value: &str, filler: &str| {
             format!("IF(TRUE, {value}, REPEAT({filler}, 65536)) AS `{name}`")
         };
-        match (self.backend, parameter.sql_type) {
-            (Backend::Postgres, _) => format!("{value} AS {name}"),
-            (Backend::Mysql, Bigint | Integer | Boolean) => cast("SIGNED"),
-            (Backend::Mysql, Numeric) => cast("DECIMAL(65, 30)"),
-            (Backend::Mysql, Text | Json) if parameter.is_declared => wide(&value, "' '"),
-            (Backend::Mysql, Bytes) => wide(&format!("CAST({value} AS BINARY)"), "x'00'"),
-            (Backend::Mysql, Timestamp) => cast("DATETIME(6)"),
+        match (self.dialect, parameter.sql_type) {
+            (Dialect::Postgres, _) => format!("{value} AS {name}"),
+            (Dialect::Mysql, Bigint | Integer | Boolean) => cast("SIGNED"),
+            (Dialect::Mysql, Numeric) => cast("DECIMAL(65, 30)"),
+            (Dialect::Mysql, Text | Json) if parameter.is_declared => wide(&value, "' '"),
+            (Dialect::Mysql, Bytes) => wide(&format!("CAST({value} AS BINARY)"), "x'00'"),
+            (Dialect::Mysql, Timestamp) => cast("DATETIME(6)"),
             _ => format!("{value} AS `{name}`"),
         }
     }
@@ -226,11 +200,11 @@ impl Rewriter {
             let digits = format!("trim(:{text}, '\"')");
             return format!("CASE WHEN {digits} GLOB '*[^0-9.-]*' THEN :{name} ELSE {digits} END");
         }
-        match (self.backend, parameter.sql_type) {
-            (Backend::Postgres, sql_type) => format!("CAST(:{name} AS {})", sql_type.on_postgres()),
-            (Backend::Sqlite, SqlType::Double) => format!("CAST(:{name} AS REAL)"),
+        match (self.dialect, parameter.sql_type) {
+            (Dialect::Postgres, sql_type) => format!("CAST(:{name} AS {})", sql_type.on_postgres()),
+            (Dialect::Sqlite, SqlType::Double) => format!("CAST(:{name} AS REAL)"),
             // MySQL 5.7 cannot CAST to DOUBLE.
-            (Backend::Mysql, SqlType::Double) => format!("POW(:{name}, 1)"),
+            (Dialect::Mysql, SqlType::Double) => format!("POW(:{name}, 1)"),
             _ => format!(":{name}"),
         }
     }
@@ -242,7 +216,7 @@ type Located = (Token, Range<usize>);
 type Edit = (Range<usize>, String);
 
 /// The tokens of `sql`, without whitespace and comments.
-fn tokenize(sql: &str, backend: Backend) -> Result<Vec<Located>, String> {
+fn tokenize(sql: &str, dialect: Dialect) -> Result<Vec<Located>, String> {
     let mut lines = vec![Vec::new()];
     for (offset, character) in sql.char_indices() {
         let last = lines.len() - 1;
@@ -256,7 +230,12 @@ fn tokenize(sql: &str, backend: Backend) -> Result<Vec<Located>, String> {
         let found = line.and_then(|line| line.get((column as usize).saturating_sub(1)));
         found.copied().unwrap_or(sql.len())
     };
-    let tokens = Tokenizer::new(backend.dialect(), sql)
+    let syntax: &dyn sqlparser::dialect::Dialect = match dialect {
+        Dialect::Sqlite => &SQLiteDialect {},
+        Dialect::Postgres => &PostgreSqlDialect {},
+        Dialect::Mysql => &MySqlDialect {},
+    };
+    let tokens = Tokenizer::new(syntax, sql)
         .tokenize_with_location()
         .map_err(|error| format!("the SQL cannot be tokenized: {error}"))?;
     let tokens = tokens.into_iter().filter(|one| !matches!(one.token, Token::Whitespace(_)));

@@ -216,10 +216,10 @@ fn with_limits(mut target: Target, used: &Use, column: Option<&CatalogColumn>) -
             integer @ ColumnType::Integer(_),
         ) => *own = integer,
         (Role::Value, ColumnType::Number(digits), ColumnType::Number(_)) => {
-            *digits = column.integer_digits()
+            *digits = column.integer_digits();
         }
         (Role::Value, ColumnType::Text { max_chars, .. }, ColumnType::Text { .. }) => {
-            *max_chars = column.length()
+            *max_chars = column.length();
         }
         _ => {}
     }
