@@ -252,7 +252,10 @@ fn refuse_schemas(
     schema: &str,
 ) -> Result<Vec<String>, String> {
     let schemas = Store::new(home.clone(), 1).run_alone(|home| home.database().schemas());
-    let schemas = schemas.map_err(|error| error.to_string())?.map_err(|error| error.to_string())?;
+    let mut schemas =
+        schemas.map_err(|error| error.to_string())?.map_err(|error| error.to_string())?;
+    // It is read-only, and hapax itself looks up column types there.
+    schemas.retain(|name| name != "information_schema");
     let refuse = |what: &str, name: &str| {
         Err(format!(
             "{what} names the schema {name}, so a drill would change its tables; leave the name out, and say in \

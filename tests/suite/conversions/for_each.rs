@@ -13,6 +13,7 @@ crate::on_each_database!(
     scalars_and_optional_arrays,
     large_arrays_are_applied_up_to_the_limits,
     try_shows_each_element,
+    drill_runs_statements_that_need_column_types,
 );
 
 const ORDER: &str = r#"sql = [
@@ -148,6 +149,24 @@ async fn try_shows_each_element(kind: Kind) {
     assert_eq!(code, 0, "{out}{error}");
     assert!(out.contains("/items/2/sku") && out.contains("3 rows"), "{out}");
     assert!(rows(&database).is_empty());
+}
+
+async fn drill_runs_statements_that_need_column_types(kind: Kind) {
+    let database = database(kind);
+    let folder = database.folder.path();
+    let schema = "CREATE TABLE orders (id INT, total INT);
+        CREATE TABLE item (order_id INT, line INT, sku VARCHAR(40), quantity INT);";
+    std::fs::write(folder.join("schema.sql"), schema).unwrap();
+    std::fs::write(folder.join("hapax.toml"), config(&database, ORDER)).unwrap();
+    std::fs::write(folder.join("event.json"), body(&orders(0, &[ONE])[0])).unwrap();
+    let (code, out, error) = run(hapax().current_dir(folder).args([
+        "drill",
+        "--events",
+        "event.json",
+        "--schema",
+        "schema.sql",
+    ]));
+    assert_eq!(code, 0, "{out}{error}");
 }
 
 #[test]
