@@ -144,11 +144,7 @@ impl Conversion<'_> {
 
     fn within_limits<'a>(&self, number: Value<'a>, target: &Target) -> Converted<'a> {
         let (whole, fraction) = number::digits(&number);
-        // SQLite keeps a fraction even in an integer column.
-        let may_keep_fraction = || {
-            target.is_operand
-                && (self.storage.dialect == Dialect::Sqlite || !target.sql_type.contains("int"))
-        };
+        let may_keep_fraction = || target.is_operand && !target.sql_type.contains("int");
         let fits = match (&target.column_type, &number) {
             (ColumnType::Integer(_), Value::Decimal(_)) if may_keep_fraction() => {
                 if !self.allows_fraction {
@@ -157,8 +153,11 @@ impl Conversion<'_> {
                 true
             }
             (ColumnType::Integer(_), _) if fraction > 0 => {
-                return reject("has a fraction", target, Remedy::ChangeColumn);
+                let remedy = if target.is_operand { Remedy::Round } else { Remedy::ChangeColumn };
+                return reject("has a fraction", target, remedy);
             }
+            // Also for YEAR, whose range otherwise starts at 1901.
+            (_, Value::Integer(0)) => true,
             (ColumnType::Integer(Some(range)), Value::Integer(number)) => {
                 range.contains(&(*number).into())
             }

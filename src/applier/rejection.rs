@@ -13,6 +13,7 @@ pub enum Rejection {
 pub enum Remedy {
     ChangeColumn,
     WidenColumn,
+    Round,
     UseUtf8mb4,
     UseBinaryColumn,
     ChangeDeclaration,
@@ -26,6 +27,7 @@ impl Remedy {
     pub fn text(self, parameter: &str) -> String {
         match self {
             Self::ChangeColumn => "change the column's type".into(),
+            Self::Round => "use a decimal column, or put the calculation in round()".into(),
             Self::WidenColumn => "widen the column".into(),
             Self::UseUtf8mb4 => "convert the column to utf8mb4".into(),
             Self::UseBinaryColumn => "use a binary column".into(),

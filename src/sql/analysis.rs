@@ -66,7 +66,7 @@ impl Analysis {
             parse_error: None,
             uses,
             keys,
-            nulls: nulls::in_tree(&tree, &names, dialect),
+            nulls: nulls::in_tree(&tree, tokens, &names, dialect),
             assignments,
             has_ungrouped_update: batch::in_tree(&tree, &names),
         })

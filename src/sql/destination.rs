@@ -43,9 +43,9 @@ pub enum Destination {
 pub enum Role {
     /// Nothing, except that COALESCE, CASE and the like may choose it, or an interval shift it.
     Value,
-    /// It is added, subtracted or negated, or compared with a sum.
+    /// It is added, subtracted, negated or passed to ABS, or compared with a sum.
     Term,
-    /// It is part of a product or quotient, or the argument of ABS or a rounding function. What is
+    /// It is part of a product or quotient, or the argument of a rounding function. What is
     /// rounded has [`Destination::Number`].
     Factor,
     /// It passes through a string function, or is a LIKE pattern.
@@ -65,6 +65,8 @@ pub struct Use {
     pub is_range: bool,
     /// Whether the statement may replace the value first, as with NULLIF or CASE.
     pub is_conditional: bool,
+    /// Whether GREATEST or LEAST may bring the value into the destination's range.
+    pub is_clamped: bool,
 }
 
 /// The visible tables under their aliases, innermost query first.
@@ -124,6 +126,7 @@ pub struct Operand {
     pub source: Source,
     pub role: Role,
     pub is_conditional: bool,
+    pub is_clamped: bool,
 }
 
 /// The operands of `expr`, whose own result has `role`.
@@ -135,7 +138,7 @@ pub fn operands(expr: &Expr, role: Role, scope: &Scope) -> Vec<Operand> {
 
 fn collect(expr: &Expr, path: (Role, bool), scope: &Scope, found: &mut Vec<Operand>) {
     let (role, is_conditional) = path;
-    let operand = |source| Operand { source, role, is_conditional };
+    let operand = |source| Operand { source, role, is_conditional, is_clamped: false };
     let (inputs, step, is_choice) = match tree::shape(expr) {
         Shape::Parameter(index) => return found.push(operand(Source::Parameter(index))),
         Shape::Number => return found.push(operand(Source::Number)),
@@ -159,10 +162,22 @@ fn collect(expr: &Expr, path: (Role, bool), scope: &Scope, found: &mut Vec<Opera
                 indexes.iter().filter_map(|index| arguments.get(*index).copied()).collect()
             };
             match name.as_str() {
-                "coalesce" | "ifnull" | "nvl" | "greatest" | "least" | "max" | "min" | "values"
-                | "value" => (arguments, Role::Value, false),
+                "coalesce" | "ifnull" | "nvl" | "max" | "min" | "values" | "value" => {
+                    (arguments, Role::Value, false)
+                }
+                "greatest" | "least" => {
+                    let first = found.len();
+                    arguments
+                        .into_iter()
+                        .for_each(|argument| collect(argument, path, scope, found));
+                    return found[first..].iter_mut().for_each(|operand| operand.is_clamped = true);
+                }
+                // The statement may remove what the column cannot store; the server checks the result.
+                "replace" | "regexp_replace" if role == Role::Value => {
+                    (at(&[2]), Role::Concatenated, false)
+                }
                 "nullif" => (at(&[0]), Role::Value, true),
-                "abs" => (arguments, Role::Factor, false),
+                "abs" => (arguments, Role::Term, false),
                 "concat" | "concat_ws" => (arguments, Role::Concatenated, false),
                 "replace" | "regexp_replace" | "lpad" | "rpad" => {
                     (at(&[0, 2]), Role::Concatenated, false)

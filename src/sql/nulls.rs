@@ -10,9 +10,15 @@ use sqlparser::ast::{
 use super::lexer::{Dialect, Kind, Token, enclosing, find, starts_with};
 use super::tree::{self, Shape};
 
-pub fn in_tree(statement: &Statement, names: &[&str], dialect: Dialect) -> BTreeSet<usize> {
+pub fn in_tree(
+    statement: &Statement,
+    tokens: &[Token],
+    names: &[&str],
+    dialect: Dialect,
+) -> BTreeSet<usize> {
     let extremes_skip_null = dialect == Dialect::Postgres;
-    let mut finder = Finder { names, extremes_skip_null, ..Finder::default() };
+    let mut finder =
+        Finder { names, extremes_skip_null, operands: in_tokens(tokens), ..Finder::default() };
     _ = statement.visit(&mut finder);
     finder.found
 }
@@ -35,6 +41,8 @@ struct Finder<'a> {
     required: Vec<&'a str>,
     /// Expressions that were evaluated as part of a larger one, which may protect them.
     seen: HashSet<*const Expr>,
+    /// Parameters that are directly next to an operator.
+    operands: BTreeSet<usize>,
     found: BTreeSet<usize>,
 }
 
@@ -93,8 +101,6 @@ impl<'a> Finder<'a> {
     }
 
     fn coalesce(&mut self, values: &[&Expr], fallback: &Expr) -> Vec<Cause> {
-        let has_column =
-            |expr: &Expr| tree::has_expr(expr, |it| matches!(tree::shape(it), Shape::Column(_)));
         let mut causes = self.causes(fallback);
         let mut falls_back_to_column = has_column(fallback);
         for value in values.iter().rev() {
@@ -213,6 +219,8 @@ impl<'a> Finder<'a> {
     fn evaluate(&mut self, expr: &Expr) -> Vec<Cause> {
         let causes = self.causes(expr);
         let calculated = causes.iter().filter(|it| it.is_calculated).map(|it| it.index);
+        // `CAST(:cents AS DECIMAL) / 100` loses no stored value, and is how to keep a NULL on purpose.
+        let calculated = calculated.filter(|at| self.operands.contains(at) || has_column(expr));
         self.found.extend(calculated.filter(|at| !self.required.contains(&self.names[*at])));
         causes
     }
@@ -241,6 +249,10 @@ impl Visitor for Finder<'_> {
         }
         ControlFlow::Continue(())
     }
+}
+
+fn has_column(expr: &Expr) -> bool {
+    tree::has_expr(expr, |it| matches!(tree::shape(it), Shape::Column(_)))
 }
 
 /// The fallback without a tree: a parameter, or the upsert column that it fills, is next to an

@@ -98,7 +98,7 @@ impl Finder {
     }
 
     fn record(&mut self, operands: &[Operand], destination: &Destination, relation: Relation) {
-        for &Operand { ref source, role, is_conditional } in operands {
+        for &Operand { ref source, role, is_conditional, is_clamped } in operands {
             let Source::Parameter(index) = *source else { continue };
             self.found.uses[index].get_or_insert_with(|| Use {
                 destination: destination.clone(),
@@ -106,6 +106,7 @@ impl Finder {
                 is_stored: relation == Relation::Stored,
                 is_range: relation == Relation::Range,
                 is_conditional,
+                is_clamped,
             });
             if relation == Relation::Equal && matches!(destination, Destination::Named(..)) {
                 self.equalities.push((index, destination.clone()));

@@ -105,7 +105,7 @@ pub fn target(used: &Use, column: Target, has_exact_arithmetic: bool) -> Target 
         },
         (Role::Value, Integer(_)) if used.is_range => Number(None),
         (Role::Value, Time(TimeType::Date)) if used.is_range => Time(TimeType::DateOrDateTime),
-        (Role::Value, stored) if is_stored && !used.is_conditional => stored,
+        (Role::Value, stored) if is_stored && !used.is_conditional && !used.is_clamped => stored,
         (Role::Value, Integer(_)) if has_exact_arithmetic => Integer(None),
         (Role::Value, Number(_)) => Number(None),
         (Role::Value, Text { repertoire, .. }) => Text { max_chars: None, repertoire },

@@ -188,7 +188,8 @@ fn better_type(
         {
             "bigint"
         }
-        (Role::Factor, _) if is_integer || inferred == "double precision" => "numeric",
+        (Role::Factor, _) if is_integer => "numeric",
+        (Role::Factor | Role::Term, _) if inferred == "double precision" => "numeric",
         (Role::Value, None) if is_integer && matches!(used.destination, Destination::Number) => {
             "numeric"
         }
@@ -215,7 +216,7 @@ fn with_limits(mut target: Target, used: &Use, column: Option<&CatalogColumn>) -
             own @ ColumnType::Number(_),
             integer @ ColumnType::Integer(_),
         ) => *own = integer,
-        (Role::Value, ColumnType::Number(digits), ColumnType::Number(_)) => {
+        (Role::Value, ColumnType::Number(digits), ColumnType::Number(_)) if !used.is_clamped => {
             *digits = column.integer_digits();
         }
         (Role::Value, ColumnType::Text { max_chars, .. }, ColumnType::Text { .. }) => {
