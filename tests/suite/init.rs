@@ -301,6 +301,10 @@ async fn nul_and_empty_strings_get_fitting_columns(kind: Kind) {
     let binary = format!("order_paid WHERE {hex} = '610062' AND cents = 5");
     let empty = "order_paid WHERE cents IS NULL AND paid_at IS NULL AND note = ''";
     apply(&Database::new(kind), &payloads, &[&binary, empty]).await;
+
+    let existing = Database::new(kind);
+    existing.execute("CREATE TABLE orders (id INT, coupon INT)");
+    apply(&existing, &[r#"{"id":7,"coupon":""}"#], &["orders WHERE coupon IS NULL"]).await;
 }
 
 #[test]

@@ -63,7 +63,10 @@ impl Scalar {
         use ValueType::{Decimal, Integer, Text, Time};
         if self.empty > 0 && !matches!(self.value_type, Some(Integer | Decimal { .. } | Time)) {
             self.value_type = Some(self.value_type.map_or(Text, |old| old.widen(Text)));
-            self.count += self.empty;
+            // A field that is empty in every sample may belong in a numeric column.
+            if self.count > 0 {
+                self.count += self.empty;
+            }
         }
     }
 }
