@@ -689,8 +689,8 @@ fn init_writes_what_applies_its_own_event() {
         let event = format!(r#"{{"id":4711,"type":"invoice.paid","data":{payload}}}"#);
         let (code, output, errors) = hapax(&["init", "--event", &event]);
         assert_eq!((code, errors.as_str()), (0, ""), "{payload}");
-        let table = output.lines().find(|line| line.contains("CREATE TABLE")).unwrap();
-        run(Command::new("sqlite3").arg(folder.path().join("app.db")).arg(table));
+        let table: String = output.lines().filter(|line| line.contains("CREATE TABLE")).collect();
+        run(Command::new("sqlite3").arg(folder.path().join("app.db")).arg(&table));
         let (code, output, errors) = hapax(&["try", &event]);
         assert_eq!((code, errors.as_str()), (0, ""), "{payload}: {table}");
         assert!(output.contains("it would be applied"), "{output}");
