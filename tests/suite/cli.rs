@@ -117,16 +117,21 @@ fn a_database_that_is_not_there_yet_is_waited_for() {
     });
 }
 
-#[test]
-fn a_wrong_password_ends_the_start_at_once_on_mysql() {
+#[tokio::test]
+async fn a_wrong_password_ends_the_start_at_once_on_mysql() {
     let database = Database::new(Kind::Mysql);
-    let url = database.url.replace("root@", "nobody:hunter2@");
-    let text =
-        config_text(&database, "http://127.0.0.1:1", POINTS_APPLIER).replace(&database.url, &url);
-    let start = std::time::Instant::now();
-    let (code, _, errors) = run(hapax().args(["run", "--config", &write(&database, &text)]));
-    assert!(code == 1 && errors.contains("refuses this user or password"), "{errors}");
-    assert!(!errors.contains("hunter2") && start.elapsed().as_secs() < 5, "{errors}");
+    // The error depends on an authentication plugin that MySQL picks at random for each name.
+    for user in 0..12 {
+        let url = database.url.replace("root@", &format!("nobody{user}:hunter2@"));
+        let text = config_text(&database, "http://127.0.0.1:1", POINTS_APPLIER)
+            .replace(&database.url, &url);
+        let mut command = hapax();
+        command.args(["run", "--config", &write(&database, &text)]);
+        let mut process = Process::start(command);
+        process.until_says("refuses this user or password").await;
+        assert_eq!(process.ended().await, Some(1));
+        assert!(!process.output().contains("hunter2"), "{}", process.output());
+    }
 }
 
 crate::on_each_database!(check_lists_what_is_wrong);

@@ -51,7 +51,8 @@ pub const KIND: Kind = Kind {
     parameters: &["unix_socket", "ssl_mode", "ssl_ca", "ssl_cert", "ssl_key"],
     target,
     beside,
-    refuses_user: |text| text.contains("Access denied"),
+    // MySQL assigns an unknown user a random authentication plugin, which 8.4 may have disabled.
+    refuses_user: |text| text.contains("Access denied") || text.contains("' is not loaded"),
     open: |url| open(url).map(DbConnection::Mysql),
 };
 
