@@ -68,6 +68,12 @@ pub fn create_table(name: &str, bindings: &[Binding], kind: &Kind) -> String {
         let sql_type = match binding.scalar.value_type {
             Some(ValueType::Boolean) => "BOOLEAN",
             Some(ValueType::Integer) => "BIGINT",
+            // SQLite stores a DECIMAL as a double.
+            Some(ValueType::Decimal { .. })
+                if kind.feature == "sqlite" && binding.scalar.exceeds_double =>
+            {
+                "TEXT"
+            }
             Some(ValueType::Decimal { scale }) => &format!("DECIMAL(38, {scale})"),
             Some(ValueType::Time) => time,
             Some(ValueType::Binary) => binary,

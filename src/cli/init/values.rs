@@ -51,6 +51,8 @@ pub struct Scalar {
     pub count: usize,
     /// The number of samples in which it is `""`.
     pub empty: usize,
+    /// Whether a number in a sample has more digits than a double is sure to keep.
+    pub exceeds_double: bool,
 }
 
 impl Scalar {
@@ -184,6 +186,10 @@ impl Values {
             self.scalars.push(Scalar { path: path.to_vec(), ..Scalar::default() });
             self.scalars.len() - 1
         });
+        if let Node::Number(text) = &json.node {
+            let digits = text.bytes().filter(u8::is_ascii_digit).count();
+            self.scalars[index].exceeds_double |= digits > f64::DIGITS as usize;
+        }
         self.scalars[index].empty += usize::from(json.as_str() == Some(""));
         if let Some(new) = value_type {
             let scalar = &mut self.scalars[index];
