@@ -48,9 +48,6 @@ pub mod actors;
 mod admin;
 #[doc(hidden)]
 pub mod applier;
-#[doc(hidden)]
-pub mod apply;
-mod by_hand;
 #[cfg(feature = "cli")]
 mod cli;
 #[doc(hidden)]
@@ -62,29 +59,31 @@ pub mod config;
 pub mod emulator;
 #[doc(hidden)]
 pub mod event;
-mod failpoint;
-mod http;
+#[doc(hidden)]
+pub mod executor;
 mod input;
-mod mysql_lint;
+mod ops;
 #[doc(hidden)]
 pub mod outbox;
+mod outcome;
+#[doc(hidden)]
+pub mod scheduler;
 mod service;
-mod signals;
 #[doc(hidden)]
 pub mod sql;
 #[doc(hidden)]
 pub mod store;
+mod support;
+mod telemetry;
 pub mod test;
-mod urlencoded;
-mod within;
 
-pub use actors::{Observation, Observer};
 pub use applier::{Applier, Error, Event, Tx};
 #[cfg(feature = "cli")]
 pub use cli::main;
 pub use config::{Config, ConfigError};
 pub use service::{RunningService, Service, ServiceError};
 pub use store::Connection;
+pub use telemetry::{Observation, Observer};
 // Earlier releases exported these.
 #[doc(hidden)]
 pub use {diesel, store::DbConnection};

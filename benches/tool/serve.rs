@@ -6,7 +6,7 @@ use std::time::{Instant, SystemTime, UNIX_EPOCH};
 
 use clap::Args;
 use diesel::prelude::*;
-use hapax::actors::Observation;
+use hapax::Observation;
 use hapax::{Config, Error, Event, Service, Tx};
 
 use crate::quantile;

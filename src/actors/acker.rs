@@ -8,11 +8,11 @@ use actix::prelude::*;
 use tokio::time::Instant;
 
 use super::delivery::Delivery;
-use super::mind::{Input, Message as Waiting};
-use super::observer::{Observation, Observer};
 use super::router::{Happened, Router};
 use crate::cmq::{Client, CmqError, DeleteFailure, ErrorClass, MAX_BATCH_MESSAGES};
 use crate::config::Queue;
+use crate::scheduler::{Input, Message as Waiting};
+use crate::telemetry::{Observation, Observer};
 
 /// How long a handle waits for others to share its request.
 const LINGER: Duration = Duration::from_millis(5);

@@ -6,16 +6,17 @@ use std::time::{Duration, Instant};
 use actix::prelude::*;
 
 use super::delivery::Delivery;
-use super::mind::{Input, Message as Waiting, Source};
-use super::observer::{Observation, Observer};
 use super::router::{Happened, Router};
-use crate::apply::{Application, Candidate, Held, Reasoned, Verdict, apply_batch};
-use crate::store::HoldReason;
+use crate::executor::{BatchExecutor, Candidate, Held, Reasoned, apply_batch};
+use crate::outcome::HoldReason;
+use crate::outcome::Verdict;
+use crate::scheduler::{Input, Message as Waiting, Source};
+use crate::telemetry::{Observation, Observer};
 
 /// The actor, one an event type. Its transactions run on threads that may block, as many at the same time as
 /// the Router gives it connections.
 pub struct Applier {
-    application: Arc<Application>,
+    executor: Arc<BatchExecutor>,
     router: Addr<Router>,
     observer: Observer,
 }
@@ -34,8 +35,8 @@ pub struct Apply {
 
 impl Applier {
     /// An applier that tells `router` what came of its batches.
-    pub fn new(application: Arc<Application>, router: Addr<Router>, observer: Observer) -> Self {
-        Self { application, router, observer }
+    pub fn new(executor: Arc<BatchExecutor>, router: Addr<Router>, observer: Observer) -> Self {
+        Self { executor, router, observer }
     }
 }
 
@@ -48,7 +49,7 @@ impl Handler<Apply> for Applier {
 
     fn handle(&mut self, apply: Apply, _: &mut Self::Context) {
         let Apply { batch, mut messages, time_limit } = apply;
-        let (application, observer) = (self.application.clone(), self.observer.clone());
+        let (executor, observer) = (self.executor.clone(), self.observer.clone());
         let router = self.router.clone();
         // Not a future of the actor's: the answer is sent whatever becomes of the actor.
         tokio::task::spawn_blocking(move || {
@@ -60,9 +61,9 @@ impl Handler<Apply> for Applier {
                 .zip(&bodies)
                 .filter_map(|(message, body)| candidate(message, body))
                 .collect();
-            let verdicts = apply_batch(&application, &candidates, time_limit);
+            let verdicts = apply_batch(&executor, &candidates, time_limit);
             drop(candidates);
-            observe(&application, &observer, &messages, &verdicts, begin.elapsed());
+            observe(&executor, &observer, &messages, &verdicts, begin.elapsed());
             let is_of_all = |(verdict, _): &&Reasoned| {
                 matches!(verdict, Verdict::Down | Verdict::Lost | Verdict::Contended)
             };
@@ -109,13 +110,13 @@ fn note(message: &mut Waiting<Delivery>, (verdict, detail): Reasoned) -> Verdict
 }
 
 fn observe(
-    application: &Application,
+    executor: &BatchExecutor,
     observer: &Observer,
     messages: &[Waiting<Delivery>],
     verdicts: &[Reasoned],
     took: Duration,
 ) {
-    let event_type = application.event_type.as_str();
+    let event_type = executor.event_type.as_str();
     let is_settled =
         |(verdict, _): &&Reasoned| matches!(verdict, Verdict::Applied | Verdict::Duplicate);
     let events = verdicts.iter().filter(is_settled).count();

@@ -1,6 +1,5 @@
 //! Puts the actors together.
 
-use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
@@ -8,21 +7,22 @@ use actix::{Addr, AsyncContext};
 
 use super::acker::Acker;
 use super::applier::Applier;
-use super::keeper::{Keeper, Seen};
-use super::mind::{Input, Mind, Settings};
-use super::observer::Observer;
+use super::keeper::{HeldStore, Seen};
 use super::purger::{Purge, Purger};
 use super::received::Received;
 use super::receiver::{Intake, OnEmpty, Receiver, USUAL_VISIBILITY};
 use super::relay::{Committed, Finish, OutboxTable, Relay};
 use super::router::{Happened, Others, Router, View, Watch};
-use super::supervisor::{Board, Crew, Supervisor};
+use super::supervisor::{Crew, Supervisor, SupervisorHandle};
 use crate::applier::Registry;
-use crate::apply::Application;
 use crate::cmq::Client;
 use crate::config::{Config, Queue};
-use crate::outbox::{Carrier, Outlet, Rooms};
+use crate::executor::BatchExecutor;
+use crate::executor::executors;
+use crate::outbox::{OutboxWriter, Rooms, Transport};
+use crate::scheduler::{Input, Mind, Settings};
 use crate::store::Store;
+use crate::telemetry::Observer;
 
 /// Of the time for a drain, what is left for holding what could not be applied.
 const HOLDING_PART: u32 = 4;
@@ -42,7 +42,7 @@ pub struct Parts {
     /// Of the queues' endpoints, in their order.
     pub clients: Vec<Client>,
     /// To the targets, in their order.
-    pub carriers: Vec<Arc<Carrier>>,
+    pub carriers: Vec<Arc<Transport>>,
     /// Who is told what happens.
     pub observer: Observer,
     /// Counts messages without events.
@@ -53,7 +53,7 @@ pub struct Parts {
 
 /// The running actors.
 pub struct Actors {
-    board: Board,
+    board: SupervisorHandle,
     way: Arc<Mutex<Way>>,
     received: Received,
     watch: tokio::task::JoinHandle<()>,
@@ -91,13 +91,13 @@ impl Actors {
     }
 
     /// Where to see how the actors are.
-    pub fn board(&self) -> Board {
+    pub fn board(&self) -> SupervisorHandle {
         self.board.clone()
     }
 
     /// How to ask what the Router sees.
-    pub fn eye(&self) -> Eye {
-        Eye(self.way.clone())
+    pub fn eye(&self) -> StatusHandle {
+        StatusHandle(self.way.clone())
     }
 
     /// Stops polling and waits until every message in memory is applied, or else held, `timeout` at most.
@@ -138,9 +138,9 @@ impl Actors {
 
 /// Sees what the Router sees.
 #[derive(Clone)]
-pub struct Eye(Arc<Mutex<Way>>);
+pub struct StatusHandle(Arc<Mutex<Way>>);
 
-impl Eye {
+impl StatusHandle {
     /// Nothing while there is no Router, or none that answers.
     pub async fn look(&self) -> Option<View> {
         let router = self.0.lock().unwrap_or_else(PoisonError::into_inner).router.clone()?;
@@ -187,19 +187,19 @@ fn begin(
     }
     let relay = begin_relay(parts, crew);
     let outlet = match &relay {
-        None => Outlet::to_table(&config.targets),
+        None => OutboxWriter::to_table(&config.targets),
         Some((relay, rooms)) => {
             let (relay, rooms) = (relay.clone(), rooms.clone());
             let tell = move |letters| relay.do_send(Committed(letters));
-            Outlet::to_relay(&config.targets, rooms, tell)
+            OutboxWriter::to_relay(&config.targets, rooms, tell)
         }
     };
-    let applications = applications(config, store, registry, &outlet);
+    let executors = executors(config, store, registry, &outlet);
     let purge = Arc::new(Purge::new(config, store.clone()));
     crew.start("purger".to_owned(), |_| Purger::new(purge, observer.clone()));
     let router = crew.start("router".to_owned(), |context| {
         let router = context.address();
-        let keeper = Keeper {
+        let keeper = HeldStore {
             consumer: config.consumer.clone(),
             store: store.clone(),
             queues: queues.clone(),
@@ -209,8 +209,8 @@ fn begin(
             router: router.clone(),
             observer: observer.clone(),
         };
-        let applier = |(event_type, application): (&String, &Arc<Application>)| {
-            let applier = Applier::new(application.clone(), router.clone(), observer.clone());
+        let applier = |(event_type, executor): (&String, &Arc<BatchExecutor>)| {
+            let applier = Applier::new(executor.clone(), router.clone(), observer.clone());
             crew.start(format!("applier/{event_type}"), |_| applier)
         };
         let acker = |(number, (queue, client)): (usize, (&Arc<Queue>, &Client))| {
@@ -229,7 +229,7 @@ fn begin(
         };
         let others = Others {
             keeper: Arc::new(keeper),
-            appliers: applications.iter().map(applier).collect(),
+            appliers: executors.iter().map(applier).collect(),
             ackers: queues.iter().zip(clients).enumerate().map(acker).collect(),
             receivers: queues.iter().zip(clients).enumerate().map(receiver).collect(),
         };
@@ -282,21 +282,4 @@ fn settings(parts: &Parts, store: &Store) -> Settings {
         max_messages: Settings::default().max_messages.max(PLACES_A_TYPE * parts.registry.len()),
         ..Settings::default()
     }
-}
-
-/// How the events of each registered type are applied.
-pub fn applications(
-    config: &Config,
-    store: &Store,
-    registry: &Registry,
-    outlet: &Outlet,
-) -> BTreeMap<String, Arc<Application>> {
-    let application = |(event_type, applier): (&str, &Arc<_>)| {
-        let (applier, store) = (Arc::clone(applier), store.clone());
-        let mut application = Application::new(&config.consumer, event_type, applier, store);
-        application.keeps_payloads = config.payloads.keep.iter().any(|kept| kept == event_type);
-        application.outlet = outlet.clone();
-        (event_type.to_owned(), Arc::new(application))
-    };
-    registry.iter().map(application).collect()
 }

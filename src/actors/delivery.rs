@@ -7,11 +7,12 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::mind::{EventType, Message, Source};
 use crate::cmq;
 use crate::config::Queue;
 use crate::event::{Content, Element, Event, Part};
-use crate::store::{HeldMessage, HoldReason};
+use crate::outcome::HoldReason;
+use crate::scheduler::{EventType, Message, Source};
+use crate::store::HeldMessage;
 
 /// What the Router's mind carries and never looks at. Cheap to clone.
 #[derive(Clone)]

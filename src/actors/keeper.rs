@@ -10,20 +10,21 @@ use diesel::result::QueryResult;
 use tokio::time::Instant;
 
 use super::delivery::Delivery;
-use super::mind::{
+use super::router::{Happened, Router};
+use crate::config::{Held, Queue};
+use crate::executor::claim_in_doubt;
+use crate::outcome::{HoldReason, NextTry};
+use crate::scheduler::{
     EventType, Input, LOOK_TIME_LIMIT, Message as Waiting, ParkError, Source, Table,
 };
-use super::observer::{Observation, Observer};
-use super::router::{Happened, Router};
-use crate::apply::claim_in_doubt;
-use crate::config::{Held, Queue};
 use crate::store::{
-    DbConnection, Due, ErrorClass, Frame, HeldCause, HeldMessage, HoldReason, NewHeldMessage,
-    NextTry, Renewal, Store, TransactionError, look, park, renew, take,
+    DbConnection, Due, ErrorClass, Frame, HeldCause, HeldMessage, NewHeldMessage, Renewal, Store,
+    TransactionError, look, park, renew, take,
 };
+use crate::telemetry::{Observation, Observer};
 
 /// Its transactions run on threads that may block, and the Router is told what came of them.
-pub struct Keeper {
+pub struct HeldStore {
     /// Whose messages.
     pub consumer: String,
     /// The database.
@@ -45,7 +46,7 @@ pub struct Keeper {
 /// What the table had. It outlives the actors: the next ones go on with it if they cannot look at once.
 pub type Seen = Arc<Mutex<Option<Table>>>;
 
-impl Keeper {
+impl HeldStore {
     /// Holds messages. The answer is [`Input::Parked`].
     pub fn park(self: &Arc<Self>, mut messages: Vec<(Waiting<Delivery>, HoldReason)>) {
         self.answer(move |keeper| {

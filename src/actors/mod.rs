@@ -16,8 +16,6 @@ mod applier;
 mod assembly;
 mod delivery;
 mod keeper;
-pub mod mind;
-mod observer;
 mod purger;
 mod received;
 mod receiver;
@@ -25,12 +23,11 @@ mod relay;
 mod router;
 pub mod supervisor;
 
-pub use assembly::{Actors, Eye, Parts, RELAY_CONNECTIONS, applications};
+pub use assembly::{Actors, Parts, RELAY_CONNECTIONS, StatusHandle};
 pub use delivery::Delivery;
-pub use observer::{Observation, Observer};
 pub use purger::{Purge, Purged};
 pub use received::Received;
 pub use router::{Router, View, Watch};
 #[doc(hidden)]
-pub use supervisor::Disturbance;
-pub use supervisor::{ActorState, ActorStatus, Board};
+pub use supervisor::InjectedFault;
+pub use supervisor::{ActorState, ActorStatus, SupervisorHandle};

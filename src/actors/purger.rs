@@ -8,12 +8,12 @@ use chrono::{NaiveDateTime, TimeDelta, Utc};
 use diesel::result::QueryResult;
 use tokio::time::Instant;
 
-use super::observer::{Observation, Observer};
 use crate::config::{Config, Retention};
 use crate::store::{
-    DbConnection, Decision, HeldFilter, Person, Store, TransactionError, advance_horizon,
+    DbConnection, Decision, HeldFilter, Operator, Store, TransactionError, advance_horizon,
     bring_back_held, bring_back_outgoing, decide, delete_claims, forget_payloads, list_held, lock,
 };
+use crate::telemetry::{Observation, Observer};
 
 /// Between two purges.
 const INTERVAL: Duration = Duration::from_secs(60);
@@ -140,7 +140,7 @@ impl Purge {
                 but_unclear: true,
                 ..HeldFilter::default()
             };
-            let person = Person { name: "hapax", note: "older than held.forget_after" };
+            let person = Operator { name: "hapax", note: "older than held.forget_after" };
             let old = list_held(tx, &consumer, &filter, 1)?;
             for message in &old {
                 // Perhaps a try has just left it unclear.

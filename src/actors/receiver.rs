@@ -8,13 +8,13 @@ use actix::prelude::*;
 use tokio::time::Instant;
 
 use super::delivery::Delivery;
-use super::mind::{EventType, Input, Message as Waiting, Source};
-use super::observer::{Observation, Observer};
 use super::received::Received;
 use super::router::{Happened, Router};
 use crate::cmq::{Client, CmqError, MAX_BATCH_MESSAGES, Message};
 use crate::config::Queue;
 use crate::event::Envelope;
+use crate::scheduler::{EventType, Input, Message as Waiting, Source};
+use crate::telemetry::{Observation, Observer};
 
 /// Bodies of more bytes in one answer are parsed where that holds up nobody.
 const MAX_BYTES_PARSED_HERE: usize = 64 << 10;

@@ -1,7 +1,5 @@
 //! Sends what appliers have written into the outbox, when its transaction is committed.
 
-mod mind;
-
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
@@ -9,18 +7,18 @@ use std::time::{Duration, Instant};
 use actix::prelude::*;
 use chrono::{NaiveDateTime, TimeDelta, Utc};
 
-use self::mind::{Do, Fate, Input, Message as Waiting, Mind, Order, Settings, Taken};
-use super::mind::BEAT;
-use super::observer::{Observation, Observer};
 use super::supervisor::fail;
 use crate::event::Tracing;
-use crate::failpoint::{FailPoint, reach};
-use crate::outbox::{Carrier, Letters, Outcome, Outgoing, Room, Rooms, Target};
+use crate::outbox::scheduler::{Do, Fate, Input, Message as Waiting, Mind, Order, Settings, Taken};
+use crate::outbox::{Letters, Outcome, Outgoing, Room, Rooms, Target, Transport};
+use crate::scheduler::TICK;
 use crate::store::{
-    self, DbConnection, Follower, Hash, Lease, Person, Store, Subject, Take, TakenMessage,
+    self, DbConnection, Follower, Hash, Lease, Operator, Store, Subject, Take, TakenMessage,
     TransactionError, Unsent, count_outgoing, due_targets, pause, paused, put_off,
     release_followers, settle_outgoing, take_outgoing,
 };
+use crate::support::failpoint::{FailPoint, reach};
+use crate::telemetry::{Observation, Observer};
 
 /// A look that is not over all goes back so far: longer than it takes to commit what was written, mostly.
 const LOOK_BACK: TimeDelta = TimeDelta::seconds(20);
@@ -29,7 +27,7 @@ const LOOK_BACK: TimeDelta = TimeDelta::seconds(20);
 pub struct Relay {
     mind: Mind<Letter>,
     table: Arc<OutboxTable>,
-    carriers: Vec<Arc<Carrier>>,
+    carriers: Vec<Arc<Transport>>,
     rooms: Rooms,
     observer: Observer,
     /// Whether each target was said to be in trouble.
@@ -85,13 +83,13 @@ impl Relay {
     /// A relay that sends by `carriers`, which are in the order of the table's targets.
     pub fn new(
         table: Arc<OutboxTable>,
-        carriers: Vec<Arc<Carrier>>,
+        carriers: Vec<Arc<Transport>>,
         rooms: Rooms,
         give_up_after: Duration,
         silent_after: Duration,
         observer: Observer,
     ) -> Self {
-        let settings = |(target, carrier): (&Target, &Arc<Carrier>)| Settings {
+        let settings = |(target, carrier): (&Target, &Arc<Transport>)| Settings {
             max_requests: target.max_requests,
             max_batch: carrier.max_batch(),
             per_second: target.per_second,
@@ -296,7 +294,7 @@ impl Relay {
         let (table, reason) = (self.table.clone(), reason.to_owned());
         tokio::task::spawn_blocking(move || {
             let subject = Subject::Target(name);
-            let person = Person { name: "the target", note: &reason };
+            let person = Operator { name: "the target", note: &reason };
             let write = |tx: &mut DbConnection| pause(tx, &table.consumer, &subject, person);
             if let Err(error) = table.store.transact_here(write) {
                 tracing::debug!(%error, "a pause was not written down");
@@ -420,7 +418,7 @@ impl Actor for Relay {
 
     fn started(&mut self, context: &mut Self::Context) {
         self.proceed(context);
-        context.run_interval(BEAT, Self::proceed);
+        context.run_interval(TICK, Self::proceed);
     }
 }
 

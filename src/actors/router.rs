@@ -9,12 +9,12 @@ use actix::prelude::*;
 use super::acker::{Acker, Delete};
 use super::applier::{Applier, Apply};
 use super::delivery::Delivery;
-use super::keeper::Keeper;
-use super::mind::{Do, Input, Mind, Status, Unready};
-use super::observer::Observation;
+use super::keeper::HeldStore;
 use super::received::Received;
 use super::receiver::{Poll, Receiver};
-use super::supervisor::{Board, fail};
+use super::supervisor::{SupervisorHandle, fail};
+use crate::scheduler::{Do, Input, Mind, Status, Unready};
+use crate::telemetry::Observation;
 
 /// The other actors, by the numbers of their queues and event types.
 pub struct Others {
@@ -25,7 +25,7 @@ pub struct Others {
     /// By event type.
     pub appliers: Vec<Addr<Applier>>,
     /// For `held_message`. It is no actor.
-    pub keeper: Arc<Keeper>,
+    pub keeper: Arc<HeldStore>,
 }
 
 /// The actor.
@@ -33,7 +33,7 @@ pub struct Router {
     mind: Mind<Delivery>,
     others: Others,
     /// Where one connection that hangs stops all that come later: who ends the process.
-    last_resort: Option<Board>,
+    last_resort: Option<SupervisorHandle>,
     received: Received,
     /// What was said last of the database that cannot be used.
     database_said: String,
@@ -88,7 +88,7 @@ impl Router {
     pub fn new(
         mind: Mind<Delivery>,
         others: Others,
-        last_resort: Option<Board>,
+        last_resort: Option<SupervisorHandle>,
         received: Received,
     ) -> Self {
         let queues_said = vec![String::new(); others.receivers.len()];
@@ -246,7 +246,7 @@ impl Actor for Router {
 
     fn started(&mut self, context: &mut Self::Context) {
         self.proceed();
-        context.run_interval(super::mind::BEAT, |router, context| {
+        context.run_interval(crate::scheduler::TICK, |router, context| {
             router.proceed();
             router.tell_troubles();
             let reason = "connections to the database do not come back";

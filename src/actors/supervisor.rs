@@ -21,8 +21,8 @@ use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use crate::apply::panic_text;
 use crate::config::Supervision;
+use crate::support::panic_text;
 
 /// First and longest pause before the actors are started again. Each ending within the window doubles it.
 const RESTART_PAUSES: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(10));
@@ -53,7 +53,7 @@ pub struct ActorStatus {
 /// What is done to an actor on purpose, to try the supervisor.
 #[doc(hidden)]
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Disturbance {
+pub enum InjectedFault {
     Stop,
     Fail,
     Panic,
@@ -86,7 +86,7 @@ struct Ended {
 /// Starts the actors of one crew, in their thread.
 pub struct Crew {
     /// Where the supervisor shows what it sees.
-    pub board: Board,
+    pub board: SupervisorHandle,
     beat: Duration,
     hearts: Arc<Mutex<Vec<(String, Heart)>>>,
     ended: UnboundedSender<Ended>,
@@ -127,13 +127,13 @@ impl Crew {
     }
 }
 
-fn disturb<A: Actor<Context = Context<A>>>(disturbance: Disturbance, context: &mut Context<A>) {
+fn disturb<A: Actor<Context = Context<A>>>(disturbance: InjectedFault, context: &mut Context<A>) {
     match disturbance {
-        Disturbance::Stop => context.stop(),
-        Disturbance::Fail => fail(context, "disturbed on purpose"),
-        Disturbance::Panic => panic!("disturbed on purpose"),
-        Disturbance::Hang => wrap_future::<_, A>(std::future::pending::<()>()).wait(context),
-        Disturbance::Block => loop {
+        InjectedFault::Stop => context.stop(),
+        InjectedFault::Fail => fail(context, "disturbed on purpose"),
+        InjectedFault::Panic => panic!("disturbed on purpose"),
+        InjectedFault::Hang => wrap_future::<_, A>(std::future::pending::<()>()).wait(context),
+        InjectedFault::Block => loop {
             std::thread::park();
         },
     }
@@ -141,14 +141,14 @@ fn disturb<A: Actor<Context = Context<A>>>(disturbance: Disturbance, context: &m
 
 /// Where the supervisor shows what it sees. Cheap to clone.
 #[derive(Clone)]
-pub struct Board {
+pub struct SupervisorHandle {
     statuses: Arc<Mutex<Vec<ActorStatus>>>,
-    disturbance: Arc<Mutex<Option<(String, Disturbance)>>>,
+    disturbance: Arc<Mutex<Option<(String, InjectedFault)>>>,
     given_up: watch::Sender<Option<String>>,
     closed: watch::Sender<bool>,
 }
 
-impl Board {
+impl SupervisorHandle {
     fn new() -> Self {
         let (statuses, disturbance) = (Arc::default(), Arc::default());
         let (given_up, closed) = (watch::Sender::new(None), watch::Sender::new(false));
@@ -179,13 +179,13 @@ impl Board {
 
     /// Disturbs the actor of that name at its next heartbeat.
     #[doc(hidden)]
-    pub fn disturb(&self, name: &str, disturbance: Disturbance) {
+    pub fn disturb(&self, name: &str, disturbance: InjectedFault) {
         assert!(self.statuses().iter().any(|status| status.name == name), "no actor {name}");
         *lock(&self.disturbance) = Some((name.to_owned(), disturbance));
     }
 
     /// Nothing for an actor of a crew that has ended, while it still beats.
-    fn take_disturbance(&self, name: &str) -> Option<Disturbance> {
+    fn take_disturbance(&self, name: &str) -> Option<InjectedFault> {
         let runs =
             |status: &ActorStatus| status.name == name && status.state == ActorState::Running;
         let does_run = lock(&self.statuses).iter().any(runs);
@@ -223,18 +223,23 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 pub struct Supervisor {
     supervision: Supervision,
     begin: Arc<dyn Fn(&Crew) + Send + Sync>,
-    board: Board,
+    board: SupervisorHandle,
     endings: VecDeque<Instant>,
 }
 
 impl Supervisor {
     /// A supervisor of the actors that `begin` starts.
     pub fn new(supervision: Supervision, begin: impl Fn(&Crew) + Send + Sync + 'static) -> Self {
-        Self { supervision, begin: Arc::new(begin), board: Board::new(), endings: VecDeque::new() }
+        Self {
+            supervision,
+            begin: Arc::new(begin),
+            board: SupervisorHandle::new(),
+            endings: VecDeque::new(),
+        }
     }
 
     /// Where to see how the actors are.
-    pub fn board(&self) -> Board {
+    pub fn board(&self) -> SupervisorHandle {
         self.board.clone()
     }
 

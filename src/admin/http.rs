@@ -12,11 +12,12 @@ use serde_json::{Value, json};
 
 use super::access::{Access, Denial, Role, is_named_safely};
 use super::history::{History, INTERVAL};
-use super::{Metrics, escape, page};
-use crate::actors::{ActorState, ActorStatus, Board, Eye};
-use crate::by_hand::ByHand;
+use super::{Metrics, page};
+use crate::actors::{ActorState, ActorStatus, StatusHandle, SupervisorHandle};
 use crate::config::{Admin, Config};
+use crate::ops::Operations;
 use crate::store::Store;
+use crate::support::escape;
 
 /// Longest body of an operator's request: more than a payload of CMQ's greatest size needs, encoded for a form.
 const MAX_BODY: usize = 4 << 20;
@@ -28,24 +29,24 @@ const BODY_TIMEOUT: Duration = Duration::from_secs(15);
 const MAX_CONNECTIONS: usize = 256;
 
 /// What the pages tell, looked up when they are asked for.
-pub struct Insight {
+pub struct RuntimeHandles {
     /// The actors' states.
-    pub board: Board,
+    pub board: SupervisorHandle,
     /// What the Router sees.
-    pub eye: Eye,
+    pub eye: StatusHandle,
     /// The event types that have an applier, in the Router's order.
     pub event_types: Vec<String>,
     /// The database, with a connection of its own for looking: the service's are left alone.
     pub reading: Store,
     /// For what a person decides, with a connection of its own.
-    pub by_hand: Arc<ByHand>,
+    pub ops: Arc<Operations>,
 }
 
 /// What there is to see.
 pub(super) enum Scene {
     /// The service waits for this part, for this reason.
     Waiting(String, String),
-    Running(Insight),
+    Running(RuntimeHandles),
 }
 
 /// Through which the service is seen from outside. Cheap to clone.
@@ -65,7 +66,7 @@ impl Window {
     }
 
     /// Shows the running service.
-    pub fn show(&self, insight: Insight) {
+    pub fn show(&self, insight: RuntimeHandles) {
         self.set(Scene::Running(insight));
     }
 
@@ -251,7 +252,7 @@ pub(super) fn json_response(mut response: HttpResponseBuilder, value: &Value) ->
 
 async fn metrics(shared: &Shared) -> HttpResponse {
     let (metrics, scene) = (&shared.seen.metrics, shared.scene());
-    let Scene::Running(Insight { board, eye, event_types, .. }) = &*scene else {
+    let Scene::Running(RuntimeHandles { board, eye, event_types, .. }) = &*scene else {
         return text(HttpResponse::ServiceUnavailable(), "the service has not begun\n");
     };
     metrics.set_troubles(&troubles(&scene).await);
@@ -266,7 +267,7 @@ async fn metrics(shared: &Shared) -> HttpResponse {
 
 /// What does not work, with the reasons.
 pub(super) async fn troubles(scene: &Scene) -> BTreeMap<String, String> {
-    let Insight { board, eye, .. } = match scene {
+    let RuntimeHandles { board, eye, .. } = match scene {
         Scene::Running(insight) => insight,
         Scene::Waiting(part, reason) => return BTreeMap::from([(part.clone(), reason.clone())]),
     };

@@ -15,10 +15,12 @@ use prometheus_client::registry::{Metric, Registry, Unit};
 
 use chrono::Utc;
 
-use super::escape;
 use super::history::Counted;
-use crate::actors::{ActorState, ActorStatus, Observation, View};
-use crate::store::{HeldCause, HoldReason};
+use crate::actors::{ActorState, ActorStatus, View};
+use crate::outcome::HoldReason;
+use crate::store::HeldCause;
+use crate::support::escape;
+use crate::telemetry::Observation;
 
 /// A label value. prometheus-client writes strings without escaping them.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]

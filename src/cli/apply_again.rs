@@ -5,12 +5,12 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 
 use super::Failure;
-use super::held::{by_hand, confirmed, read_payload, who};
+use super::held::{confirmed, ops, read_payload, who};
 use super::inspect::again_told;
 use super::tables::{Tables, printable};
-use crate::by_hand::{Again, state, time};
+use crate::ops::{Again, state, time};
 use crate::service::Service;
-use crate::store::{Person, inspect};
+use crate::store::{Operator, inspect};
 
 #[derive(Args)]
 pub struct ApplyAgainArguments {
@@ -37,8 +37,8 @@ pub fn apply_again(
 ) -> Result<(), Failure> {
     let ApplyAgainArguments { event_id: id, payload, differs, note, yes } = arguments;
     let tables = &Tables::open(file)?;
-    let by_hand = by_hand(service, tables)?;
-    let payload = payload.as_ref().map(|file| read_payload(&by_hand, file));
+    let ops = ops(service, tables)?;
+    let payload = payload.as_ref().map(|file| read_payload(&ops, file));
     let payload = payload.transpose()?;
     let record = tables.read(|tx, consumer| inspect(tx, consumer, id))?;
     if let Some(claim) = &record.claim {
@@ -50,8 +50,8 @@ pub fn apply_again(
         println!("not applied");
         return Ok(());
     }
-    let person = Person { name: &who(), note };
-    match by_hand.apply_again(id, payload, *differs, person, Some(record.again.len())) {
+    let person = Operator { name: &who(), note };
+    match ops.apply_again(id, payload, *differs, person, Some(record.again.len())) {
         Ok(Again::Applied) => {
             println!("applied");
             Ok(())

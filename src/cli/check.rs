@@ -10,15 +10,15 @@ use crate::applier::DeclaredApplierError;
 use crate::cmq::{Client, CmqError, CredentialProvider, CredentialSource, ErrorClass};
 use crate::config::{Config, Problem, Queue};
 use crate::event::Event;
-use crate::mysql_lint;
-use crate::outbox::Carrier;
+use crate::outbox::Transport;
+use crate::outcome::HoldReason;
+use crate::service::mysql_lint;
 use crate::service::{
     Retaining, Service, check_retention, forgotten_queues, forgotten_targets, id_changes,
     server_concerns, unknown_types,
 };
 use crate::store::{
-    HeldFilter, HoldReason, Store, TablesState, list_held, newer_tables, tables_state,
-    unsupported_time_zone,
+    HeldFilter, Store, TablesState, list_held, newer_tables, tables_state, unsupported_time_zone,
 };
 
 /// How long queues are waited for when a running service is to go on with another configuration.
@@ -159,10 +159,10 @@ fn held_event(
 ) -> Option<(i64, Event)> {
     let filter = HeldFilter { event_type: Some(event_type.to_owned()), ..HeldFilter::default() };
     let found = store.read_here(|tx| list_held(tx, &config.consumer, &filter, 10)).ok()?;
-    let by_hand = service.by_hand(config, store.clone()).ok()?;
+    let ops = service.ops(config, store.clone()).ok()?;
     // One that conflicts would fail by its own fault, not by the statement's.
     let message = found.iter().find(|held| held.reason != HoldReason::Conflict.as_str())?;
-    Some((message.id, by_hand.event(message).ok()?))
+    Some((message.id, ops.event(message).ok()?))
 }
 
 fn check_forgetting(service: &Service, config: &Config, store: &Store, found: &mut Findings) {
@@ -210,7 +210,7 @@ fn check_queues_and_targets(config: &Config, found: &mut Findings) {
             }
         }
         for (index, target) in config.targets.iter().enumerate() {
-            let carrier = Carrier::new(target, &credentials).map_err(|error| error.to_string());
+            let carrier = Transport::new(target, &credentials).map_err(|error| error.to_string());
             let reached = match carrier {
                 Ok(carrier) => carrier.reach().await,
                 Err(reason) => Err(reason),

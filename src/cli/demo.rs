@@ -11,13 +11,13 @@ use serde::Deserialize;
 use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 
 use super::{Failure, logging, placeholder_credentials, quiet_log};
-use crate::actors::Observation;
 use crate::applier::{Error, Event, Tx};
 use crate::cmq::{Client, CredentialSource, Endpoint};
 use crate::config::{Config, Log, Queue};
 use crate::emulator::{Emulator, EmulatorOptions};
 use crate::service::Service;
 use crate::store::{DatabaseUrl, Store};
+use crate::telemetry::Observation;
 
 const QUEUE: &str = "orders";
 /// Longest wait for each step of the story.

@@ -10,14 +10,14 @@ use tokio::signal::unix::{SignalKind, signal};
 
 use super::init::{Places, in_shell, option};
 use super::{Failure, load, logging, quiet_log};
-use crate::actors::Observation;
 use crate::config::Config;
 use crate::emulator::{Emulator, EmulatorOptions};
-use crate::http::loopback;
 use crate::outbox::{Place, Target};
 use crate::service::Service;
-use crate::signals::stop_requested;
 use crate::store::DbConnection;
+use crate::support::http::loopback;
+use crate::support::signals::stop_requested;
+use crate::telemetry::Observation;
 
 /// What is done with events, where there is no configuration yet.
 const APPLIER: &str = r#"[[applier]]                             # what is done with events of a type

@@ -7,7 +7,7 @@ use clap::Args;
 use super::{Failure, logging, quiet_log};
 use crate::cmq::Credentials;
 use crate::emulator::{Emulator, EmulatorOptions, QueueSpec, TopicSpec};
-use crate::signals::stop_requested;
+use crate::support::signals::stop_requested;
 
 #[derive(Args)]
 pub struct EmulatorArguments {

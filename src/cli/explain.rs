@@ -96,7 +96,7 @@ mod tests {
         EXIT_BROKEN_PIPE, EXIT_FAILURE, EXIT_NOT_APPLIED, EXIT_RESTART_LIMIT, EXIT_USAGE,
     };
     use crate::cmq::known_codes;
-    use crate::store::HoldReason;
+    use crate::outcome::HoldReason;
 
     #[test]
     fn each_code_is_explained_in_both_languages() {

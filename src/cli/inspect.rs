@@ -8,13 +8,13 @@ use clap::Args;
 use super::tables::{Tables, printable, printable_lines};
 use super::{EXIT_NOT_APPLIED, Failure, outbox};
 use crate::applier::DeclaredApplier;
-use crate::apply::short_digest;
-use crate::by_hand::{event_json, state, time, unsent};
 use crate::config::Config;
 use crate::event::hex;
+use crate::executor::short_digest;
+use crate::ops::{event_json, state, time, unsent};
 use crate::outbox::message_key;
 use crate::store::{
-    Deed, EventRecord, MAX_HELD, OutboxMessage, StoredClaim, find_held, inspect as look_up,
+    AuditEntry, EventRecord, MAX_HELD, OutboxMessage, StoredClaim, find_held, inspect as look_up,
 };
 
 #[derive(Args)]
@@ -77,7 +77,7 @@ fn print_sent(config: &Config, claim: &StoredClaim, event_id: &str, unsent: &[Ou
 }
 
 /// How an event was applied again, in a line.
-pub fn again_told(deed: &Deed) -> String {
+pub fn again_told(deed: &AuditEntry) -> String {
     let (at, note) = (time(deed.done_at), printable(&deed.note));
     format!("applied again at {at} by {:?}: {note}", deed.done_by)
 }

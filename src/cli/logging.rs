@@ -12,8 +12,8 @@ use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{Registry, reload};
 
 use super::{Failure, end_if_unwritable};
-use crate::admin::escape;
 use crate::config::{Log, LogFormat};
+use crate::support::escape;
 
 /// The process's log.
 pub struct Logging {

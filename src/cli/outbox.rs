@@ -9,12 +9,12 @@ use serde_json::Value;
 use super::Failure;
 use super::held::{confirmed, who};
 use super::tables::{ListingArguments, ShowArguments, Tables, printable, printable_lines};
-use crate::by_hand::time;
 use crate::event::hex;
+use crate::ops::time;
 use crate::outbox::LONGEST_LEASE;
 use crate::store::{
-    Action, OutboxFilter, OutboxMessage, Person, discard_outgoing, list_outgoing, outgoing,
-    paused_targets, send_again, unknown_targets, write_down,
+    Action, Operator, OutboxFilter, OutboxMessage, discard_outgoing, list_outgoing, outgoing,
+    paused_targets, record_audit, send_again, unknown_targets,
 };
 
 /// Messages that are changed at a time.
@@ -131,7 +131,7 @@ pub fn outbox(file: &Path, arguments: &OutboxArguments) -> Result<(), Failure> {
                 return Ok(());
             }
             let (declared, name) = (tables.config.target_names(), who());
-            let person = Person { name: &name, note };
+            let person = Operator { name: &name, note };
             let (given_up, meant) = change(&tables, choice, &|ids| {
                 tables.change(|tx, consumer| {
                     discard_outgoing(tx, consumer, ids, &declared, LONGEST_LEASE, person)
@@ -157,8 +157,8 @@ fn tell_retry(tables: &Tables, arguments: &ChoiceArguments) -> Result<(), Failur
         (true, Some(target)) => format!("outbox/all to {target}"),
         (true, None) => "outbox/all".to_owned(),
     };
-    let person = Person { name: &who(), note: "" };
-    tables.change(|tx, consumer| write_down(tx, consumer, person, Action::Retried, &subject))
+    let person = Operator { name: &who(), note: "" };
+    tables.change(|tx, consumer| record_audit(tx, consumer, person, Action::Retried, &subject))
 }
 
 fn counted(messages: usize) -> String {

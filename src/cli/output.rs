@@ -4,7 +4,7 @@
 //! left alone for the progress bar, which moves the cursor on purpose.
 
 pub fn escaped(arguments: std::fmt::Arguments<'_>) -> String {
-    crate::admin::escape::lines(&arguments.to_string())
+    crate::support::escape::lines(&arguments.to_string())
 }
 
 macro_rules! print {

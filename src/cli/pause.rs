@@ -7,10 +7,10 @@ use clap::Args;
 use super::Failure;
 use super::held::who;
 use super::tables::Tables;
-use crate::by_hand::time;
 use crate::config::Config;
+use crate::ops::time;
 use crate::store::{
-    Action, Person, Subject, deeds_with, event_types, pause as write_down, paused,
+    Action, Operator, Subject, deeds_with, event_types, pause as record_audit, paused,
     resume as take_back,
 };
 
@@ -50,8 +50,8 @@ pub fn pause(file: &Path, arguments: &PauseArguments) -> Result<(), Failure> {
     let tables = Tables::open(file)?;
     let Some(subject) = arguments.subject.subject() else { return list(&tables) };
     check(&tables, &subject)?;
-    let person = Person { name: &who(), note: &arguments.note };
-    match tables.change(|tx, consumer| write_down(tx, consumer, &subject, person))? {
+    let person = Operator { name: &who(), note: &arguments.note };
+    match tables.change(|tx, consumer| record_audit(tx, consumer, &subject, person))? {
         true => println!("{subject}: paused; running services follow within two seconds"),
         false => println!("{subject}: was paused already"),
     }
@@ -65,7 +65,7 @@ pub fn resume(file: &Path, arguments: &PauseArguments) -> Result<(), Failure> {
             "say what goes on: --queue NAME, --type EVENT_TYPE or --target NAME",
         ));
     };
-    let person = Person { name: &who(), note: &arguments.note };
+    let person = Operator { name: &who(), note: &arguments.note };
     match tables.change(|tx, consumer| take_back(tx, consumer, &subject, person))? {
         true => println!("{subject}: goes on; running services follow within two seconds"),
         false => println!("{subject}: was not paused"),

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use super::Failure;
 use super::tables::Tables;
 use crate::actors::{Purge, Purged};
-use crate::by_hand::time;
+use crate::ops::time;
 use crate::service::{Retaining, check_retention};
 
 pub fn purge(file: &Path) -> Result<(), Failure> {

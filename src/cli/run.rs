@@ -12,7 +12,7 @@ use super::{EXIT_RESTART_LIMIT, EXIT_USAGE, Failure, load, logging};
 use crate::actors::Received;
 use crate::config::Config;
 use crate::service::{RunningService, Service, ServiceError};
-use crate::signals::stop_requested;
+use crate::support::signals::stop_requested;
 
 /// How often systemd is told how things go, if it does not want to hear it more often.
 const USUAL_BEAT: Duration = Duration::from_secs(10);

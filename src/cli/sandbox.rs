@@ -12,7 +12,7 @@ use super::{Failure, logging, quiet_log};
 use crate::config::Config;
 use crate::emulator::{Emulator, EmulatorOptions};
 use crate::service::Service;
-use crate::signals::stop_requested;
+use crate::support::signals::stop_requested;
 
 const CONFIGURATION: &str = r#"
 consumer = "dev"

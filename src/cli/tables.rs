@@ -7,11 +7,11 @@ use diesel::result::QueryResult;
 use serde_json::Value;
 
 use super::{Failure, load};
-pub use crate::admin::escape::{line as printable, lines as printable_lines};
 use crate::config::Config;
 use crate::store::{
     DbConnection, Store, TablesState, TransactionError, newer_tables, tables_state,
 };
+pub use crate::support::escape::{line as printable, lines as printable_lines};
 
 /// The configured database.
 pub struct Tables {

@@ -13,10 +13,10 @@ use super::Failure;
 use super::event_file::{self, Decoded};
 use super::tables::{Tables, printable};
 use crate::applier::{AnyApplier, DeclaredApplier, DeclaredApplierError, RawEvent, Trial};
-use crate::apply::is_of;
-use crate::by_hand::ByHand;
 use crate::config::{Config, Problem};
 use crate::event::Event;
+use crate::executor::is_of;
+use crate::ops::Operations;
 use crate::outbox::Emissions;
 use crate::service::Service;
 use crate::store::{
@@ -44,9 +44,9 @@ pub struct TryArguments {
 pub fn try_event(service: &Service, file: &Path, arguments: &TryArguments) -> Result<(), Failure> {
     let config = super::load(file)?;
     let store = config.store();
-    let by_hand = service.by_hand(&config, store.clone()).map_err(Failure::usage)?;
+    let ops = service.ops(&config, store.clone()).map_err(Failure::usage)?;
     let Decoded { events, origins, skipped, conflict, .. } = match arguments.held {
-        Some(id) => Decoded { events: vec![held(file, &by_hand, id)?], ..Decoded::default() },
+        Some(id) => Decoded { events: vec![held(file, &ops, id)?], ..Decoded::default() },
         None => given(service, arguments, &config)?,
     };
     if let Some(conflict) = conflict {
@@ -61,7 +61,7 @@ pub fn try_event(service: &Service, file: &Path, arguments: &TryArguments) -> Re
     let mut appliers = HashMap::new();
     for event in &events {
         if !appliers.contains_key(&event.event_type) {
-            appliers.insert(event.event_type.clone(), applier_of(file, &config, &by_hand, event)?);
+            appliers.insert(event.event_type.clone(), applier_of(file, &config, &ops, event)?);
         }
     }
     let known: Vec<_> = events.iter().map(|event| known(&config, &store, event)).collect();
@@ -97,10 +97,10 @@ enum Tried {
 fn applier_of<'a>(
     file: &Path,
     config: &'a Config,
-    by_hand: &'a ByHand,
+    ops: &'a Operations,
     Event { event_type, .. }: &Event,
 ) -> Result<TriedApplier<'a>, Failure> {
-    let Some(application) = by_hand.applications.get(event_type) else {
+    let Some(executor) = ops.executors.get(event_type) else {
         let text = format!(
             "{}: no [[applier]] has event_type = {event_type:?}, and the program has none for it: such an event would be held",
             file.display()
@@ -109,10 +109,10 @@ fn applier_of<'a>(
     };
     let Some(applier) = config.appliers.iter().find(|applier| applier.event_type() == event_type)
     else {
-        return Ok(TriedApplier::Function(&*application.applier));
+        return Ok(TriedApplier::Function(&*executor.applier));
     };
-    check_statements(config, &by_hand.store, applier)?;
-    match applier.lasting(&by_hand.store) {
+    check_statements(config, &ops.store, applier)?;
+    match applier.lasting(&ops.store) {
         None => Ok(TriedApplier::Declared(applier)),
         Some(reason) => {
             let text = format!("{reason}, so a trial could not be taken back: nothing was tried");
@@ -202,13 +202,13 @@ fn rolled_back<T>(
     }
 }
 
-fn held(file: &Path, by_hand: &ByHand, id: i64) -> Result<Event, Failure> {
+fn held(file: &Path, ops: &Operations, id: i64) -> Result<Event, Failure> {
     let tables = Tables::open(file)?;
     let found = tables.read(|tx, consumer| find_held(tx, consumer, id))?;
     let Some(message) = found else {
         return Err(Failure::running(format!("no message {id} is held")));
     };
-    by_hand.event(&message).map_err(Failure::running)
+    ops.event(&message).map_err(Failure::running)
 }
 
 fn given(service: &Service, arguments: &TryArguments, config: &Config) -> Result<Decoded, Failure> {

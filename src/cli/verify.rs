@@ -8,8 +8,9 @@ use serde_json::json;
 
 use super::Failure;
 use super::tables::Tables;
+use crate::outcome::HoldReason;
 use crate::store::{
-    DbConnection, HeldFilter, HoldReason, Kind, brief_held, event_type_number, event_types, inspect,
+    DbConnection, HeldFilter, Kind, brief_held, event_type_number, event_types, inspect,
 };
 
 /// Rows are stamped by the clocks of several machines.

@@ -13,7 +13,7 @@ use super::signature::{self, SignatureMethod, Target};
 use super::{
     CmqError, CredentialProvider, Credentials, DeleteFailure, ErrorClass, Message, Parameters,
 };
-use crate::http::{Connections, ReadError, loopback, read_at_most, with_causes};
+use crate::support::http::{Connections, ReadError, loopback, read_at_most, with_causes};
 
 /// Time to establish a connection.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);

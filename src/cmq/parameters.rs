@@ -3,7 +3,7 @@
 use url::form_urlencoded::byte_serialize;
 
 use super::protocol::MAX_BATCH_MESSAGES;
-use crate::urlencoded;
+use crate::support::urlencoded;
 
 /// Why a numbered array parameter could not be read.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]

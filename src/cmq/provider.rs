@@ -11,7 +11,7 @@ use tokio::sync::Mutex;
 use tokio::time::{Instant, timeout};
 
 use super::Credentials;
-use crate::http::read_at_most;
+use crate::support::http::read_at_most;
 
 /// Temporary credentials are replaced this long before they expire.
 const REFRESH_BEFORE_EXPIRY: Duration = Duration::from_secs(300);

@@ -20,10 +20,10 @@ use serde::Deserialize;
 use crate::applier::DeclaredApplier;
 use crate::cmq::{CredentialSource, Endpoint, is_valid_name};
 use crate::event::{Envelope, EventTimeSource, Tracing};
-use crate::http::secret_header;
 use crate::outbox::Target;
 use crate::store::{DatabaseUrl, Store};
-use crate::within::{duration, number, optional_duration};
+use crate::support::bounded::{duration, number, optional_duration};
+use crate::support::http::secret_header;
 
 pub use document::{ConfigError, Places, Problem};
 pub use read::hash_of;

@@ -17,7 +17,7 @@ use crate::applier::{DeclaredApplier, DeclaredApplierSpec, Registry};
 use crate::cmq::{CredentialSource, Credentials};
 use crate::event::Zone;
 use crate::store::DatabaseUrl;
-use crate::within::{duration, number};
+use crate::support::bounded::{duration, number};
 
 /// `[database]` as it is written.
 #[derive(Deserialize)]

@@ -7,7 +7,7 @@ use chrono::{DateTime, SubsecRound, Utc};
 use serde::Deserialize;
 
 use super::{Event, Malformed};
-use crate::within::number;
+use crate::support::bounded::number;
 
 /// Where an event type's time comes from.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]

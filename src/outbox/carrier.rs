@@ -6,10 +6,10 @@ use super::http::HttpPlace;
 use super::message::{Outcome, Outgoing};
 use super::target::{Place, Target};
 use crate::cmq::{Client, CmqError, CredentialProvider, Endpoint, ErrorClass, MAX_BATCH_MESSAGES};
-use crate::http::{Connections, with_causes};
+use crate::support::http::{Connections, with_causes};
 
 /// The way to one target.
-pub enum Carrier {
+pub enum Transport {
     /// A CMQ queue, by its name.
     Queue(Client, String),
     /// A CMQ topic, by its name.
@@ -18,7 +18,7 @@ pub enum Carrier {
     Http(Connections, Box<HttpPlace>),
 }
 
-impl Carrier {
+impl Transport {
     /// The way to `target`. CMQ's credentials are those of the queues.
     ///
     /// # Errors

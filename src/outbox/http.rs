@@ -11,7 +11,7 @@ use reqwest::{Certificate, Client, ClientBuilder, Method, StatusCode, Url};
 use sha2::Sha256;
 
 use super::message::{Outcome, Outgoing};
-use crate::http::{Connections, with_causes};
+use crate::support::http::{Connections, with_causes};
 
 /// Of an answer that refuses a message, so much is read, and so much is kept for a person.
 const MAX_REFUSAL_BYTES: usize = 4 << 10;

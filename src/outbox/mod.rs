@@ -5,6 +5,7 @@ mod carrier;
 mod http;
 mod message;
 mod outlet;
+pub(crate) mod scheduler;
 mod target;
 
 use std::sync::{Mutex, PoisonError};
@@ -13,9 +14,9 @@ use sha2::{Digest as _, Sha256};
 
 use crate::store::{Emission, HASH_BYTES, Hash};
 
-pub use carrier::Carrier;
+pub use carrier::Transport;
 pub use message::{Outcome, Outgoing};
-pub use outlet::{Letters, Outlet, Room, Rooms};
+pub use outlet::{Letters, OutboxWriter, Room, Rooms};
 pub use target::{LONGEST_LEASE, Place, Target};
 
 /// What the events of one transaction send, in the order in which they do.

@@ -77,7 +77,7 @@ pub struct Letters {
 
 /// Where messages go when they are committed. Cheap to clone.
 #[derive(Clone)]
-pub struct Outlet {
+pub struct OutboxWriter {
     /// How long this process may send a message to a target before others do.
     leases: Arc<HashMap<String, Duration>>,
     /// The same for targets that it does not know.
@@ -91,7 +91,7 @@ struct Relay {
     tell: Arc<dyn Fn(Letters) + Send + Sync>,
 }
 
-impl Outlet {
+impl OutboxWriter {
     /// Messages are left in the table, for a running service.
     pub fn to_table(targets: &[Target]) -> Self {
         let leases = targets.iter().map(|target| (target.name.clone(), target.lease()));
@@ -164,9 +164,9 @@ mod tests {
     use super::*;
     use crate::store::Hash;
 
-    fn outlet() -> Outlet {
+    fn outlet() -> OutboxWriter {
         let leases = ["x", "y"].map(|name| (name.to_owned(), Duration::ZERO));
-        Outlet { leases: Arc::new(leases.into()), lease_of_others: None, relay: None }
+        OutboxWriter { leases: Arc::new(leases.into()), lease_of_others: None, relay: None }
     }
 
     fn emission(event_id: &str, target: &str) -> Emission {

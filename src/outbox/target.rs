@@ -12,8 +12,8 @@ use serde::Deserialize;
 
 use super::http::{HttpPlace, SigningKey};
 use crate::cmq::{Endpoint, is_valid_name};
-use crate::http::secret_header;
-use crate::within::{duration, optional_number};
+use crate::support::bounded::{duration, optional_number};
+use crate::support::http::secret_header;
 
 /// What says of each message which one it is, and where it ends.
 const OWN_HEADERS: [&str; 10] = [

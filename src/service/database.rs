@@ -10,7 +10,7 @@ use super::ServiceError;
 use crate::actors::RELAY_CONNECTIONS;
 use crate::admin::{PAGE_CONNECTIONS, Window};
 use crate::config::{Config, ConfigError, Problem, Retention};
-use crate::mysql_lint;
+use crate::service::mysql_lint;
 use crate::store::{
     DbConnection, Store, StoreError, TablesState, TransactionError, agree_on_rules, concerns,
     connection_limit, forgetting_rules, migrate, migrate_user, newer_tables, tables_state,

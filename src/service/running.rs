@@ -10,7 +10,7 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
 use super::{Plan, ServiceError, begin, metrics, serve_admin};
-use crate::actors::{Actors, Board};
+use crate::actors::{Actors, SupervisorHandle};
 use crate::admin::{AdminServer, Window};
 
 /// How long a stop waits until the last spans were sent.
@@ -32,7 +32,7 @@ pub struct RunningService {
 #[derive(Clone)]
 enum Phase {
     Beginning,
-    Begun(Board, Option<SocketAddr>),
+    Begun(SupervisorHandle, Option<SocketAddr>),
     Ended(Result<(), ServiceError>),
 }
 
@@ -126,7 +126,7 @@ impl RunningService {
 
     /// Where to see how the actors are, when it is ready.
     #[doc(hidden)]
-    pub fn board(&self) -> Board {
+    pub fn board(&self) -> SupervisorHandle {
         match &*self.phase.borrow() {
             Phase::Begun(board, _) => board.clone(),
             _ => panic!("the service has not begun, or has ended"),

@@ -5,7 +5,7 @@ use diesel::prelude::*;
 use diesel::result::QueryResult;
 
 use super::databases::DbConnection;
-use super::held::Person;
+use super::held::Operator;
 use super::held::text::{Decoded, DecodedOption, storable};
 use super::schema::{hapax_activity as a, held_decision as d};
 
@@ -36,7 +36,7 @@ impl Action {
 
 /// Something that a person did.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Deed {
+pub struct AuditEntry {
     /// When, UTC.
     pub done_at: NaiveDateTime,
     /// Who, as far as is known.
@@ -55,10 +55,10 @@ pub struct Deed {
 ///
 /// # Errors
 /// The database's.
-pub fn write_down(
+pub fn record_audit(
     tx: &mut DbConnection,
     consumer: &str,
-    person: Person<'_>,
+    person: Operator<'_>,
     action: Action,
     subject: &str,
 ) -> QueryResult<()> {
@@ -84,7 +84,7 @@ pub fn deeds_with(
     consumer: &str,
     action: Action,
     subject: &str,
-) -> QueryResult<Vec<Deed>> {
+) -> QueryResult<Vec<AuditEntry>> {
     let same = a::table
         .filter(a::consumer.eq(consumer))
         .filter(a::action.eq(action.as_str()))
@@ -97,15 +97,19 @@ type Row = (NaiveDateTime, Decoded, String, Decoded, Decoded);
 const COLUMNS: (a::done_at, a::done_by, a::action, a::subject, a::note) =
     (a::done_at, a::done_by, a::action, a::subject, a::note);
 
-fn deed((done_at, Decoded(done_by), action, Decoded(subject), Decoded(note)): Row) -> Deed {
-    Deed { done_at, done_by, action, subject, note, event_id: None }
+fn deed((done_at, Decoded(done_by), action, Decoded(subject), Decoded(note)): Row) -> AuditEntry {
+    AuditEntry { done_at, done_by, action, subject, note, event_id: None }
 }
 
 /// The last things that people did or decided, newest first, `limit` at most.
 ///
 /// # Errors
 /// The database's.
-pub fn last_deeds(tx: &mut DbConnection, consumer: &str, limit: i64) -> QueryResult<Vec<Deed>> {
+pub fn last_deeds(
+    tx: &mut DbConnection,
+    consumer: &str,
+    limit: i64,
+) -> QueryResult<Vec<AuditEntry>> {
     let deeds: Vec<Row> = a::table
         .filter(a::consumer.eq(consumer))
         .order(a::id.desc())
@@ -124,9 +128,9 @@ pub fn last_deeds(tx: &mut DbConnection, consumer: &str, limit: i64) -> QueryRes
         .load(tx)?;
     let decision = |(row, DecodedOption(event_id), held_id): (Row, DecodedOption, i64)| {
         let deed = deed(row);
-        Deed { subject: format!("message/{held_id} ({})", deed.subject), event_id, ..deed }
+        AuditEntry { subject: format!("message/{held_id} ({})", deed.subject), event_id, ..deed }
     };
-    let mut all: Vec<Deed> = decisions.into_iter().map(decision).collect();
+    let mut all: Vec<AuditEntry> = decisions.into_iter().map(decision).collect();
     all.extend(deeds.into_iter().map(deed));
     all.sort_by_key(|deed| std::cmp::Reverse(deed.done_at));
     all.truncate(usize::try_from(limit).unwrap_or(0));

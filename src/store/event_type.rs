@@ -13,7 +13,7 @@ use super::schema::processed_event_type as t;
 
 /// What is forgotten of an event type.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Queryable)]
-pub struct ForgettingRules {
+pub struct RetentionPolicy {
     /// Where the events' time comes from; without one nothing is ever forgotten.
     pub event_time: Option<String>,
     /// Claims of events before it may be gone, so no event before it is applied, UTC. It only ever
@@ -21,7 +21,7 @@ pub struct ForgettingRules {
     pub horizon: Option<NaiveDateTime>,
 }
 
-impl ForgettingRules {
+impl RetentionPolicy {
     /// A query that finds a row as long as these rules are in force for the event type of that number, and
     /// events as old as `oldest` may be applied.
     pub fn condition(&self, event_type: i32, oldest: Option<NaiveDateTime>) -> String {
@@ -49,7 +49,7 @@ pub fn agree_on_rules(
     consumer: &str,
     event_type: &str,
     event_time: Option<&str>,
-) -> Result<ForgettingRules, TransactionError> {
+) -> Result<RetentionPolicy, TransactionError> {
     let agree = |tx: &mut DbConnection| forgetting_rules(tx, consumer, event_type, event_time);
     store.transact_here(agree).or_else(|_| store.transact_here(agree))
 }
@@ -64,12 +64,12 @@ pub fn forgetting_rules(
     consumer: &str,
     event_type: &str,
     event_time: Option<&str>,
-) -> QueryResult<ForgettingRules> {
+) -> QueryResult<RetentionPolicy> {
     let id = event_type_number(consumer, event_type);
-    let found: Option<ForgettingRules> =
+    let found: Option<RetentionPolicy> =
         t::table.find(id).select((t::event_time, t::horizon)).first(tx).optional()?;
     let is_in_force = match &found {
-        Some(ForgettingRules { event_time: Some(known), horizon }) => {
+        Some(RetentionPolicy { event_time: Some(known), horizon }) => {
             event_time.is_none_or(|wanted| wanted == known)
                 || horizon.is_some()
                 || tx.database().event_time_below(id, 0)?.is_some()
@@ -92,7 +92,7 @@ pub fn forgetting_rules(
                 .execute(tx)?;
         }
     }
-    Ok(ForgettingRules { event_time: event_time.map(str::to_owned), horizon: None })
+    Ok(RetentionPolicy { event_time: event_time.map(str::to_owned), horizon: None })
 }
 
 /// Lets no other transaction that does the same go on before this one has ended.

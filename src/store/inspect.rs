@@ -3,7 +3,7 @@
 use diesel::prelude::*;
 use diesel::result::QueryResult;
 
-use super::activity::{Action, Deed, deeds_with};
+use super::activity::{Action, AuditEntry, deeds_with};
 use super::claim::{EventKey, StoredClaim};
 use super::databases::DbConnection;
 use super::held::text::storable;
@@ -23,7 +23,7 @@ pub struct EventRecord {
     /// What was decided about messages of it.
     pub decisions: Vec<HeldDecision>,
     /// When, by whom and why it was applied again.
-    pub again: Vec<Deed>,
+    pub again: Vec<AuditEntry>,
 }
 
 /// What is known of an event of `consumer`.

@@ -25,7 +25,7 @@ mod time_zone;
 mod url;
 mod value;
 
-pub use activity::{Action, Deed, deeds_with, last_deeds, write_down};
+pub use activity::{Action, AuditEntry, deeds_with, last_deeds, record_audit};
 pub use claim::{
     Claim, EventKey, HASH_BYTES, Hash, KnownClaim, NewClaim, StoredClaim, claim, event_type_number,
     forget_claim, forget_payloads, keep_payloads,
@@ -34,12 +34,12 @@ pub use column::{ColumnType, Repertoire, Target, TimeType};
 pub use database::{Column, DatedClaim, ErrorClass, Frame, NotCommitted};
 pub use databases::{Connection, DbConnection, KINDS, Kind};
 pub use event_type::{
-    ForgettingRules, advance_horizon, agree_on_rules, delete_claims, event_types, forgetting_rules,
+    RetentionPolicy, advance_horizon, agree_on_rules, delete_claims, event_types, forgetting_rules,
     lock_event_type,
 };
 pub use held::{
     Decision, Due, HeldBrief, HeldCause, HeldDecision, HeldFilter, HeldMessage, HoldReason, Locked,
-    NewHeldMessage, NextTry, Person, Renewal, SUSPECT_DELIVERIES, brief_held, bring_back_held,
+    NewHeldMessage, NextTry, Operator, Renewal, SUSPECT_DELIVERIES, brief_held, bring_back_held,
     compare_again, decide, decisions, find_by_hold_key, find_held, held_causes, list_held, lock,
     look, newest_of_cause, park, release, renew, schedule_some, take, unknown_queues, with_copies,
 };

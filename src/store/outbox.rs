@@ -11,7 +11,7 @@ use diesel::sql_types::{BigInt, Integer, Nullable};
 use super::claim::Hash;
 use super::databases::DbConnection;
 use super::held::text::{Decoded, storable};
-use super::held::{Person, decide_unsent, shortened};
+use super::held::{Operator, decide_unsent, shortened};
 use super::paused::paused_targets;
 use super::schema::outbox_message as o;
 use crate::event::TraceParent;
@@ -521,7 +521,7 @@ pub fn discard_outgoing(
     ids: &[i64],
     declared: &[String],
     lease: TimeDelta,
-    person: Person<'_>,
+    person: Operator<'_>,
 ) -> QueryResult<usize> {
     let now = tx.database().now()?;
     let chosen = || o::table.filter(o::consumer.eq(consumer)).filter(o::id.eq_any(ids));

@@ -6,10 +6,10 @@ use chrono::NaiveDateTime;
 use diesel::prelude::*;
 use diesel::result::QueryResult;
 
-use super::activity::{Action, write_down};
+use super::activity::{Action, record_audit};
 use super::databases::DbConnection;
 use super::held::text::{Decoded, storable};
-use super::held::{Person, forget_failures};
+use super::held::{Operator, forget_failures};
 use super::schema::hapax_paused as p;
 
 /// What can be paused.
@@ -64,7 +64,7 @@ pub fn pause(
     tx: &mut DbConnection,
     consumer: &str,
     subject: &Subject,
-    person: Person<'_>,
+    person: Operator<'_>,
 ) -> QueryResult<bool> {
     let subject = subject.to_string();
     let key = (consumer, storable(tx, &subject)?);
@@ -80,7 +80,7 @@ pub fn pause(
             p::paused_at.eq(now),
         ))
         .execute(tx)?;
-    write_down(tx, consumer, person, Action::Paused, &subject)?;
+    record_audit(tx, consumer, person, Action::Paused, &subject)?;
     Ok(true)
 }
 
@@ -92,7 +92,7 @@ pub fn resume(
     tx: &mut DbConnection,
     consumer: &str,
     what: &Subject,
-    person: Person<'_>,
+    person: Operator<'_>,
 ) -> QueryResult<bool> {
     let subject = what.to_string();
     if diesel::delete(p::table.find((consumer, storable(tx, &subject)?))).execute(tx)? == 0 {
@@ -101,7 +101,7 @@ pub fn resume(
     if let Subject::EventType(event_type) = what {
         forget_failures(tx, consumer, event_type)?;
     }
-    write_down(tx, consumer, person, Action::Resumed, &subject)?;
+    record_audit(tx, consumer, person, Action::Resumed, &subject)?;
     Ok(true)
 }
 

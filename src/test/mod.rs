@@ -45,15 +45,16 @@ use diesel::connection::{Connection, InstrumentationEvent, SimpleConnection};
 use diesel::result::QueryResult;
 
 use crate::applier::{AnyApplier, Error, RawEvent, Registry, Tx};
-use crate::apply::{self, Application, Candidate, apply_batch};
 use crate::config::Config;
 use crate::event::{Content, Envelope, Event, Malformed};
-use crate::outbox::Outlet;
+use crate::executor::{self, BatchExecutor, Candidate, apply_batch};
+use crate::outbox::OutboxWriter;
+use crate::outcome::HoldReason;
 use crate::service::Service;
 use crate::sql::names_schema;
 use crate::store::{
-    DatabaseUrl, Failure, HoldReason, OutboxFilter, OutboxMessage, Scratch, Store, list_outgoing,
-    migrate, outgoing, overhear,
+    DatabaseUrl, Failure, OutboxFilter, OutboxMessage, Scratch, Store, list_outgoing, migrate,
+    outgoing, overhear,
 };
 use tables::{Own, State};
 
@@ -90,12 +91,12 @@ impl std::fmt::Display for Verdict {
 }
 
 impl Verdict {
-    fn of((verdict, reason): apply::Reasoned) -> Self {
+    fn of((verdict, reason): executor::Reasoned) -> Self {
         match verdict {
-            apply::Verdict::Applied => Self::Applied,
-            apply::Verdict::Duplicate => Self::Duplicate,
-            apply::Verdict::Held(HoldReason::Conflict) => Self::Conflict(reason),
-            apply::Verdict::Held(_) => Self::Held(reason),
+            executor::Verdict::Applied => Self::Applied,
+            executor::Verdict::Duplicate => Self::Duplicate,
+            executor::Verdict::Held(HoldReason::Conflict) => Self::Conflict(reason),
+            executor::Verdict::Held(_) => Self::Held(reason),
             _ => Self::Retried(reason),
         }
     }
@@ -444,11 +445,11 @@ impl World {
             return vec![Verdict::Held(reason); events.len()];
         };
         let applier = disturb(Arc::new(Confined(applier.clone(), self.schemas.clone())));
-        let mut application = Application::new(CONSUMER, event_type, applier, self.store.clone());
-        application.outlet = Outlet::to_test();
+        let mut executor = BatchExecutor::new(CONSUMER, event_type, applier, self.store.clone());
+        executor.outlet = OutboxWriter::to_test();
         let candidates: Vec<Candidate<'_>> =
             events.iter().map(|event| Candidate::new(event, "test", "test")).collect();
-        let verdicts = apply_batch(&application, &candidates, TIME_LIMIT);
+        let verdicts = apply_batch(&executor, &candidates, TIME_LIMIT);
         verdicts.into_iter().map(Verdict::of).collect()
     }
 

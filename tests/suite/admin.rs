@@ -7,7 +7,7 @@ use crate::common::{
 };
 use diesel::connection::SimpleConnection;
 use hapax::RunningService;
-use hapax::actors::Disturbance;
+use hapax::actors::InjectedFault;
 
 crate::on_each_database!(while_nothing_can_be_applied_it_is_not_ready);
 
@@ -87,7 +87,7 @@ fn readiness_says_which_part_is_not_ready_and_why() {
         let config = parse_config(&config_text(&database, &emulator.endpoint(), &more));
         let running = Prepared::new(config).start().await.unwrap();
         until_page(&running, "/readyz", |status, _| status == 200).await;
-        running.board().disturb("router", Disturbance::Panic);
+        running.board().disturb("router", InjectedFault::Panic);
         // It starts anew so soon that a look at the readiness may miss it.
         until_page(&running, "/status", |_, text| text.contains("panicked: disturbed on purpose"))
             .await;

@@ -13,7 +13,7 @@ use crate::common::{
     send_all,
 };
 use hapax::RunningService;
-use hapax::actors::Disturbance;
+use hapax::actors::InjectedFault;
 use hapax::emulator::Emulator;
 
 /// A second of the test counts as half a minute for the rules: the longest of them waits ten minutes.
@@ -175,7 +175,7 @@ fn each_alert_fires_while_its_trouble_lasts_and_clears_when_it_is_mended() {
         let mut collected = Collected::default();
         for number in 0..WRONG {
             if number + 5 < RESTARTING && number % 6 == 0 {
-                running.board().disturb("router", Disturbance::Panic);
+                running.board().disturb("router", InjectedFault::Panic);
             }
             if number == RESTARTING {
                 let missing = |n| {

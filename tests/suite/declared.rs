@@ -8,8 +8,8 @@ use crate::common::{
     until_empty, until_settled,
 };
 use diesel::{RunQueryDsl, sql_query};
-use hapax::apply::{Application, Candidate, Verdict, apply_batch};
 use hapax::event::{Envelope, Event as Received};
+use hapax::executor::{BatchExecutor, Candidate, Verdict, apply_batch};
 use hapax::store::{HoldReason, migrate};
 use hapax::{Applier, Error, Event, Tx};
 use rand::Rng;
@@ -352,10 +352,10 @@ async fn what_events_write_together_is_what_they_write_alone(kind: Kind) {
             let store = database.store();
             store.run_alone(migrate).unwrap().unwrap();
             let declared = config.appliers[0].clone();
-            let application = Application::new("c", "v", declared, store);
+            let executor = BatchExecutor::new("c", "v", declared, store);
             let applied = events.chunks(size).flat_map(|batch| {
                 let batch: Vec<Candidate<'_>> = batch.iter().map(candidate).collect();
-                apply_batch(&application, &batch, Duration::from_secs(60))
+                apply_batch(&executor, &batch, Duration::from_secs(60))
             });
             // Why one fails may differ: PostgreSQL looks at a value before the row or after it, as it plans.
             let verdicts: Vec<(Verdict, String)> = applied.collect();
@@ -391,7 +391,7 @@ async fn a_batch_takes_few_round_trips(kind: Kind) {
     let config = parse_config(&config_text(&database, "http://127.0.0.1:1", POINTS_APPLIER));
     let store = store_at(url.as_str());
     let declared = config.appliers[0].clone();
-    let application = Application::new("c", "points.awarded", declared, store);
+    let executor = BatchExecutor::new("c", "points.awarded", declared, store);
     let mut taken = Vec::new();
     for round in 0..3 {
         let event =
@@ -400,7 +400,7 @@ async fn a_batch_takes_few_round_trips(kind: Kind) {
         let candidate = |event| Candidate::new(event, "q", "m");
         let batch: Vec<Candidate<'_>> = events.iter().map(candidate).collect();
         let before = wire.round_trips();
-        let verdicts = apply_batch(&application, &batch, Duration::from_secs(60));
+        let verdicts = apply_batch(&executor, &batch, Duration::from_secs(60));
         assert!(verdicts.iter().all(|(verdict, _)| *verdict == Verdict::Applied), "{verdicts:?}");
         taken.push(wire.round_trips() - before);
     }
@@ -489,7 +489,7 @@ async fn trying_an_event_shows_what_it_would_do(kind: Kind) {
 }
 
 /// Applies events whose payloads these are, in one batch; returns how many were.
-fn applied(database: &Database, applier: &Application, payloads: &[&str]) -> usize {
+fn applied(database: &Database, applier: &BatchExecutor, payloads: &[&str]) -> usize {
     let event = |payload: &&str| {
         let id: u64 = rand::random();
         let body = format!(r#"{{"event_id":"{id}","event_type":"v","payload":{payload}}}"#);
@@ -503,17 +503,17 @@ fn applied(database: &Database, applier: &Application, payloads: &[&str]) -> usi
     verdicts.iter().filter(|(verdict, _)| *verdict == Verdict::Applied).count()
 }
 
-fn application(database: &Database, sql: &str) -> Application {
+fn executor(database: &Database, sql: &str) -> BatchExecutor {
     application_of(database, &[sql])
 }
 
-fn application_of(database: &Database, statements: &[&str]) -> Application {
+fn application_of(database: &Database, statements: &[&str]) -> BatchExecutor {
     let applier = format!("[[applier]]\nevent_type = \"v\"\nsql = {statements:?}");
     let config = parse_config(&config_text(database, "http://127.0.0.1:1", &applier));
     let store = database.store();
     store.run_alone(migrate).unwrap().unwrap();
     let declared = config.appliers[0].clone();
-    Application::new("c", "v", declared, store)
+    BatchExecutor::new("c", "v", declared, store)
 }
 
 async fn what_does_not_fit_is_refused_and_not_bent(kind: Kind) {
@@ -633,10 +633,10 @@ async fn what_does_not_fit_is_refused_and_not_bent(kind: Kind) {
         if !make.is_empty() {
             database.batch(make);
         }
-        let application = application(&database, sql);
+        let executor = executor(&database, sql);
         for payloads in [vec![payload], vec![payload, payload]] {
             let expected = if fits { payloads.len() } else { 0 };
-            assert_eq!(applied(&database, &application, &payloads), expected, "{sql} {payload}");
+            assert_eq!(applied(&database, &executor, &payloads), expected, "{sql} {payload}");
         }
     }
     assert_eq!(database.number("SELECT n FROM t WHERE id = 1"), 6);
@@ -647,28 +647,28 @@ async fn a_column_that_changes_its_type_is_noticed(kind: Kind) {
     if kind != Kind::Postgres {
         // For numbers, 0012 is 12.
         database.execute("CREATE TABLE card (id BIGINT, code BIGINT)");
-        let application = application(&database, "INSERT INTO card (id, code) VALUES (1, :code)");
-        assert_eq!(applied(&database, &application, &[r#"{"code":"0012"}"#]), 1);
+        let executor = executor(&database, "INSERT INTO card (id, code) VALUES (1, :code)");
+        assert_eq!(applied(&database, &executor, &[r#"{"code":"0012"}"#]), 1);
         database.batch("DROP TABLE card; CREATE TABLE card (id BIGINT, code VARCHAR(9))");
         let twice = [r#"{"code":"0012"}"#; 2];
-        while applied(&database, &application, &twice) == 0 {}
+        while applied(&database, &executor, &twice) == 0 {}
         assert_eq!(database.number("SELECT count(*) FROM card WHERE code = '0012'"), 2);
         database.batch("DROP TABLE card; CREATE TABLE card (id BIGINT, code BIGINT)");
-        assert_eq!(applied(&database, &application, &[r#"{"code":"word"}"#]), 0);
+        assert_eq!(applied(&database, &executor, &[r#"{"code":"word"}"#]), 0);
         database.batch("DROP TABLE card; CREATE TABLE card (id BIGINT, code VARCHAR(9))");
         assert_eq!(
-            applied(&database, &application, &[r#"{"code":"word"}"#]),
+            applied(&database, &executor, &[r#"{"code":"word"}"#]),
             1,
             "the column takes it"
         );
         return;
     }
     database.execute("CREATE TABLE t (id BIGINT, x REAL)");
-    let application = application(&database, "INSERT INTO t VALUES (1, :x)");
-    assert_eq!(applied(&database, &application, &[r#"{"x":1.5}"#]), 1);
+    let executor = executor(&database, "INSERT INTO t VALUES (1, :x)");
+    assert_eq!(applied(&database, &executor, &[r#"{"x":1.5}"#]), 1);
     database.execute("ALTER TABLE t ALTER x TYPE numeric");
     let exact = [r#"{"x":1234567.89}"#; 2];
-    while applied(&database, &application, &exact) == 0 {}
+    while applied(&database, &executor, &exact) == 0 {}
     assert_eq!(database.number("SELECT count(*) FROM t WHERE x = 1234567.89"), 2);
 }
 
@@ -686,10 +686,10 @@ async fn values_are_compared_as_their_columns_are(kind: Kind) {
     for (number, sum) in (1..).zip(sums) {
         let limited =
             format!("UPDATE account SET spent = spent + :cents WHERE id = :id AND {sum} <= :limit");
-        let application = application(&database, &limited);
+        let executor = executor(&database, &limited);
         for id in ["1541815603606036481", "1541815603606036480"] {
             let payload = format!(r#"{{"id":{id},"cents":1,"limit":"1000"}}"#);
-            assert_eq!(applied(&database, &application, &[&payload]), 1);
+            assert_eq!(applied(&database, &executor, &[&payload]), 1);
         }
         assert_eq!(database.number("SELECT max(spent) FROM account"), 5_000);
         assert_eq!(database.number("SELECT min(spent) FROM account"), number);
@@ -700,12 +700,12 @@ async fn values_are_compared_as_their_columns_are(kind: Kind) {
          INSERT INTO card VALUES ('0012', 0)",
     );
     let both = "UPDATE card SET points = 1 WHERE number = :customer AND NOT EXISTS (SELECT 1 FROM book WHERE customer = :customer)";
-    let both = self::application(&database, both);
+    let both = self::executor(&database, both);
     assert_eq!(applied(&database, &both, &[r#"{"customer":12}"#]), 1);
     assert_eq!(database.number("SELECT points FROM card"), 0);
     // Where the text is only kept, nothing can be mistaken.
     let kept = "INSERT INTO card (number, points) VALUES (:customer, :customer)";
-    let kept = self::application(&database, kept);
+    let kept = self::executor(&database, kept);
     assert_eq!(applied(&database, &kept, &[r#"{"customer":12}"#]), 1);
     assert_eq!(applied(&database, &kept, &[r#"{"customer":"12"}"#]), 1);
     assert_eq!(applied(&database, &kept, &[r#"{"customer":"0012"}"#]), 1);
@@ -724,7 +724,7 @@ async fn values_are_compared_as_their_columns_are(kind: Kind) {
             "CREATE TABLE customer (id BIGINT, level ENUM('0', '1', '2')); INSERT INTO customer VALUES (7, '1')",
         );
         let joined = "UPDATE account a JOIN customer c ON c.id = 7 SET a.held = 1 WHERE a.id = :id AND c.level = :level";
-        let joined = self::application(&database, joined);
+        let joined = self::executor(&database, joined);
         let payload = r#"{"id":1541815603606036481,"level":1}"#;
         assert_eq!(applied(&database, &joined, &[payload]), 1);
         assert_eq!(database.number("SELECT CAST(sum(held) AS SIGNED) FROM account"), 1);
@@ -739,13 +739,13 @@ fn a_row_without_a_partition_waits_for_one() {
         "CREATE TABLE ledger (id bigint, n bigint CHECK (n > 0)) PARTITION BY RANGE (id);
          CREATE TABLE ledger_1 PARTITION OF ledger FOR VALUES FROM (1) TO (10)",
     );
-    let application = application(&database, "INSERT INTO ledger VALUES (:id, :n)");
+    let executor = executor(&database, "INSERT INTO ledger VALUES (:id, :n)");
     let verdict = |payload: &str| {
         let id: u64 = rand::random();
         let body = format!(r#"{{"event_id":"{id}","event_type":"v","payload":{payload}}}"#);
         let event = Envelope::default().read(&body).unwrap();
         let batch = [Candidate::new(&event, "q", "m")];
-        apply_batch(&application, &batch, Duration::from_secs(60)).remove(0).0
+        apply_batch(&executor, &batch, Duration::from_secs(60)).remove(0).0
     };
     assert_eq!(verdict(r#"{"id":10,"n":1}"#), Verdict::Failed);
     assert_eq!(verdict(r#"{"id":1,"n":0}"#), Verdict::Held(HoldReason::Rejected));
@@ -761,12 +761,12 @@ fn a_batch_has_times_as_they_are_bound_alone() {
     let of_batch =
         "INSERT INTO seen SELECT value ->> 'occurred_at' FROM json_each(:batch) WHERE true";
     for sql in ["INSERT INTO seen (at) VALUES (:occurred_at)", of_batch] {
-        let application = application(&database, sql);
+        let executor = executor(&database, sql);
         let body = r#"{"event_id":"NUMBER","event_type":"v","occurred_at":"2026-01-01T08:00:00+08:00","payload":{}}"#;
         let body = body.replace("NUMBER", &sql.len().to_string());
         let event = Envelope::default().read(&body).unwrap();
         let verdicts =
-            apply_batch(&application, &[Candidate::new(&event, "q", "m")], Duration::from_secs(60));
+            apply_batch(&executor, &[Candidate::new(&event, "q", "m")], Duration::from_secs(60));
         assert_eq!(verdicts[0].0, Verdict::Applied, "{verdicts:?}");
     }
     let seen = database.texts("SELECT at AS value FROM seen");
@@ -810,10 +810,10 @@ async fn events_of_a_row_keep_their_order_in_a_batch(kind: Kind) {
         "CREATE TABLE subscription (id BIGINT, state VARCHAR(9)); INSERT INTO subscription VALUES (1, 'new')",
     );
     let sql = "UPDATE subscription SET state = :to WHERE state = :from AND id = :id";
-    let application = application(&database, sql);
+    let executor = executor(&database, sql);
     let payloads =
         [r#"{"id":1,"from":"new","to":"active"}"#, r#"{"id":1,"from":"active","to":"closed"}"#];
-    assert_eq!(applied(&database, &application, &payloads), 2);
+    assert_eq!(applied(&database, &executor, &payloads), 2);
     assert_eq!(database.texts("SELECT state AS value FROM subscription"), ["closed"]);
 }
 
@@ -835,8 +835,8 @@ async fn the_events_own_id_and_time_cannot_be_taken_by_its_payload(kind: Kind) {
             "INSERT INTO t SELECT event_id FROM JSON_TABLE(:batch, '$[*]' COLUMNS (event_id VARCHAR(40) PATH '$.event_id')) AS e"
         }
     };
-    let application = application(&database, of_batch);
-    assert_eq!(applied(&database, &application, &[r#"{"event_id":"concert"}"#]), 1);
+    let executor = executor(&database, of_batch);
+    assert_eq!(applied(&database, &executor, &[r#"{"event_id":"concert"}"#]), 1);
     assert_eq!(database.number("SELECT count(*) FROM t WHERE id = 'concert'"), 0);
     let said = format!("{POINTS_APPLIER}[applier.parameters]\nevent_id = {{ optional = true }}\n")
         .replace("rows = 1", "")
@@ -851,7 +851,7 @@ async fn what_an_event_does_not_have_has_no_silent_effect(kind: Kind) {
     database.execute("CREATE TABLE t (id BIGINT, n BIGINT, changed_at TIMESTAMP NULL)");
     database.execute("INSERT INTO t (id, n) VALUES (1, 100)");
     let dated = "UPDATE t SET n = :n, changed_at = :occurred_at WHERE id = 1 AND (changed_at IS NULL OR changed_at <= :occurred_at)";
-    let of_event = application(&database, dated);
+    let of_event = executor(&database, dated);
     assert_eq!(applied(&database, &of_event, &[r#"{"n":5}"#]), 0, "it has no time");
     let applier = |more: &str| {
         let applier = format!("{POINTS_APPLIER}[applier.parameters]\n{more}");
@@ -861,7 +861,7 @@ async fn what_an_event_does_not_have_has_no_silent_effect(kind: Kind) {
     assert!(error.contains("write coalesce(:points, 0)"), "{error}");
     let text = "[[applier]]\nevent_type = \"v\"\nsql = \"UPDATE t SET changed_at = :occurred_at\"\n[applier.parameters]\noccurred_at.optional = true";
     let config = parse_config(&config_text(&database, "http://127.0.0.1:1", text));
-    let may_miss = Application::new("c", "v", config.appliers[0].clone(), database.store());
+    let may_miss = BatchExecutor::new("c", "v", config.appliers[0].clone(), database.store());
     assert_eq!(applied(&database, &may_miss, &["{}"]), 1);
 }
 

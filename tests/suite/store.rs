@@ -9,7 +9,7 @@ use diesel::sql_types::BigInt;
 use hapax::Tx;
 use hapax::store::{
     Abort, Aborted, Claim, DatedClaim, Decision, ErrorClass, EventKey, Frame, HeldFilter,
-    HoldReason, KnownClaim, Lease, NewClaim, NewHeldMessage, NotCommitted, Person,
+    HoldReason, KnownClaim, Lease, NewClaim, NewHeldMessage, NotCommitted, Operator,
     SUSPECT_DELIVERIES, Store, Take, TakenMessage, TransactionError, Unsent, bring_back_held,
     claim, decide, delete_claims, event_type_number, find_held, forgetting_rules, list_held, look,
     migrate, park, settle_outgoing, take, take_outgoing,
@@ -195,7 +195,7 @@ fn errors_are_known_whatever_language_the_server_speaks_on_mysql() {
 async fn a_nested_transaction_left_open_is_not_committed(kind: Kind) {
     type Manager = <Tx as diesel::Connection>::TransactionManager;
     let (database, store) = migrated(kind);
-    let by_hand = |tx: &mut Tx| Manager::begin_transaction(tx);
+    let ops = |tx: &mut Tx| Manager::begin_transaction(tx);
     let by_panic = |tx: &mut Tx| {
         let nested = std::panic::AssertUnwindSafe(|| {
             tx.transaction::<(), Error, _>(|_| panic!("within a nested transaction"))
@@ -204,7 +204,7 @@ async fn a_nested_transaction_left_open_is_not_committed(kind: Kind) {
         Ok(())
     };
     type Way<'a> = &'a dyn Fn(&mut Tx) -> diesel::QueryResult<()>;
-    let ways: [Way<'_>; 2] = [&by_hand, &by_panic];
+    let ways: [Way<'_>; 2] = [&ops, &by_panic];
     for leave_open in ways {
         let result = store.transact_here(|tx| {
             claim(tx, &[new_claim("c", "a")], &Frame::default())?;
@@ -378,7 +378,7 @@ async fn texts_that_all_differ_are_one_cause_in_the_end(kind: Kind) {
     assert_eq!((causes(), database.number("SELECT sum(messages) FROM held_cause")), (201, 250));
     let lost = "SELECT count(*) FROM held_message WHERE cause NOT IN (SELECT id FROM held_cause)";
     assert_eq!(database.number(lost), 0);
-    let person = Person { name: "p", note: "n" };
+    let person = Operator { name: "p", note: "n" };
     let all = store.read_here(|tx| list_held(tx, "c", &HeldFilter::default(), 300)).unwrap();
     let decide_all = |tx: &mut Tx| {
         all.iter().try_for_each(|held| decide(tx, "c", held, person, Decision::Dismissed).map(drop))

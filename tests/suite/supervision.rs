@@ -10,7 +10,7 @@ use crate::common::{
     DEADLINE, Database, Diary, Kind, POINTS_APPLIER, Prepared, block_on, client, config_text,
     emulator, eventually, left_in, parse_config, points, send_all, until_settled,
 };
-use hapax::actors::{ActorState, ActorStatus, Board, Disturbance};
+use hapax::actors::{ActorState, ActorStatus, InjectedFault, SupervisorHandle};
 use hapax::emulator::Emulator;
 use hapax::{Applier, Error, Event, RunningService, Tx};
 
@@ -24,7 +24,7 @@ struct Setting {
     emulator: Emulator,
     diary: Diary,
     running: RunningService,
-    board: Board,
+    board: SupervisorHandle,
 }
 
 async fn start(max_restarts: usize, frozen_after: Duration) -> Setting {
@@ -48,18 +48,18 @@ async fn start(max_restarts: usize, frozen_after: Duration) -> Setting {
     Setting { database, emulator, diary, running, board }
 }
 
-fn restarts(board: &Board, actor: &str) -> (u64, String) {
+fn restarts(board: &SupervisorHandle, actor: &str) -> (u64, String) {
     let status = board.statuses().into_iter().find(|status| status.name == actor).unwrap();
     (status.restarts, status.last_ending.unwrap_or_default())
 }
 
 /// How often the actors were started anew.
-fn rounds(board: &Board) -> u64 {
+fn rounds(board: &SupervisorHandle) -> u64 {
     board.statuses().iter().map(|status| status.restarts).sum()
 }
 
 /// Each actor ends once in this way while events flow; all of them are applied once.
-fn every_actor_survives(disturbance: Disturbance, ending: &str) {
+fn every_actor_survives(disturbance: InjectedFault, ending: &str) {
     block_on(async {
         let setting = start(OFTEN, Duration::from_secs(1)).await;
         let client = client(&setting.emulator.endpoint());
@@ -97,27 +97,27 @@ fn every_actor_survives(disturbance: Disturbance, ending: &str) {
 
 #[test]
 fn an_actor_that_stops_is_restarted() {
-    every_actor_survives(Disturbance::Stop, "stopped");
+    every_actor_survives(InjectedFault::Stop, "stopped");
 }
 
 #[test]
 fn an_actor_that_fails_is_restarted() {
-    every_actor_survives(Disturbance::Fail, "failed: disturbed on purpose");
+    every_actor_survives(InjectedFault::Fail, "failed: disturbed on purpose");
 }
 
 #[test]
 fn an_actor_that_panics_is_restarted() {
-    every_actor_survives(Disturbance::Panic, "panicked: disturbed on purpose");
+    every_actor_survives(InjectedFault::Panic, "panicked: disturbed on purpose");
 }
 
 #[test]
 fn an_actor_that_hangs_is_restarted() {
-    every_actor_survives(Disturbance::Hang, "frozen");
+    every_actor_survives(InjectedFault::Hang, "frozen");
 }
 
 #[test]
 fn an_actor_that_blocks_its_thread_is_restarted_in_another() {
-    every_actor_survives(Disturbance::Block, "frozen");
+    every_actor_survives(InjectedFault::Block, "frozen");
 }
 
 #[test]
@@ -128,7 +128,7 @@ fn events_under_way_survive_their_actors() {
         let mut sent = 0;
         for actor in ACTORS.iter().cycle().take(2 * ACTORS.len()) {
             let before = restarts(&setting.board, actor).0;
-            setting.board.disturb(actor, Disturbance::Panic);
+            setting.board.disturb(actor, InjectedFault::Panic);
             let start = Instant::now();
             while restarts(&setting.board, actor).0 == before {
                 assert!(start.elapsed() < DEADLINE, "{actor} is not restarted");
@@ -180,7 +180,7 @@ fn what_was_received_survives_its_actors_even_if_the_queue_has_dropped_it() {
         });
         for actor in ACTORS {
             let before = rounds(&setting.board);
-            setting.board.disturb(actor, Disturbance::Panic);
+            setting.board.disturb(actor, InjectedFault::Panic);
             eventually("all are started anew", || rounds(&setting.board) > before).await;
         }
         assert_eq!(setting.diary.count("applied"), 0, "the lock held");
@@ -268,7 +268,7 @@ fn an_actor_that_ends_too_often_is_given_up() {
         // On a busy machine an actor would seem frozen sooner, and end once more than it is told to.
         let setting = start(2, Duration::from_secs(10)).await;
         for round in 1..=3 {
-            setting.board.disturb("router", Disturbance::Panic);
+            setting.board.disturb("router", InjectedFault::Panic);
             eventually("it is restarted", || {
                 let (restarts, _) = restarts(&setting.board, "router");
                 let all_run =

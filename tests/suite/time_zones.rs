@@ -4,8 +4,8 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use diesel::RunQueryDsl;
-use hapax::apply::{Application, Candidate, Verdict, apply_batch};
 use hapax::event::{Envelope, Zone};
+use hapax::executor::{BatchExecutor, Candidate, Verdict, apply_batch};
 use hapax::store::{HoldReason, migrate, server_time_zone};
 use hapax::{Event, Service, Tx};
 
@@ -77,7 +77,7 @@ fn column(database: &Database, name: &str) -> Vec<String> {
 }
 
 struct Shop {
-    application: Application,
+    executor: BatchExecutor,
     payload_zone: Zone,
 }
 
@@ -87,7 +87,7 @@ impl Shop {
         let (applier, store) = (config.appliers[0].clone(), config.store());
         assert_eq!(applier.check(&store), [], "{sql}");
         let payload_zone = config.database.url.time_zone().unwrap_or_default();
-        Self { application: Application::new("c", "v", applier, store), payload_zone }
+        Self { executor: BatchExecutor::new("c", "v", applier, store), payload_zone }
     }
 
     fn deliver(&self, values: &[&str]) -> Vec<(Verdict, String)> {
@@ -95,7 +95,7 @@ impl Shop {
         let mut events: Vec<_> = values.iter().map(read).collect();
         events.iter_mut().for_each(|event| event.time_zone = self.payload_zone);
         let batch: Vec<_> = events.iter().map(|event| Candidate::new(event, "q", "m")).collect();
-        apply_batch(&self.application, &batch, Duration::from_secs(60))
+        apply_batch(&self.executor, &batch, Duration::from_secs(60))
     }
 
     #[track_caller]

@@ -1,4 +1,4 @@
-//! What an operator does. All of it goes the way of the command line: [`ByHand`], and the store's own functions.
+//! What an operator does. All of it goes the way of the command line: [`Operations`], and the store's own functions.
 
 use std::str::FromStr;
 use std::time::{Duration, Instant};
@@ -9,13 +9,13 @@ use serde_json::{Value, json};
 use super::frame::{Guest, encoded};
 use super::held::MESSAGES;
 use super::texts::{Texts, fill};
-use crate::apply::{Correction, Held};
-use crate::by_hand::{Again, ByHand, Settlement, Tried, time};
 use crate::event::Payload;
+use crate::executor::{Correction, Held};
+use crate::ops::{Again, Operations, Settlement, Tried, time};
 use crate::outbox::LONGEST_LEASE;
 use crate::store::{
-    Action, HeldMessage, Person, Subject, discard_outgoing, find_held, outgoing, pause,
-    paused_targets, resume, schedule_some, send_again, write_down,
+    Action, HeldMessage, Operator, Subject, discard_outgoing, find_held, outgoing, pause,
+    paused_targets, record_audit, resume, schedule_some, send_again,
 };
 
 /// After this time no other message of a set is begun.
@@ -211,13 +211,13 @@ impl Outcome {
 /// Carries out what an operator wants. Blocks.
 pub fn act(
     t: &'static Texts,
-    by_hand: &ByHand,
+    ops: &Operations,
     event_types: &[String],
     request: &Request,
     seen: Seen,
-    person: Person<'_>,
+    person: Operator<'_>,
 ) -> Vec<Outcome> {
-    let desk = Desk { t, by_hand, event_types, seen, person };
+    let desk = Desk { t, ops, event_types, seen, person };
     match request {
         Request::Pause(subject) => vec![desk.pause(subject)],
         Request::Resume(subject) => vec![desk.switch(resume, subject, t.did_resume)],
@@ -256,11 +256,11 @@ pub fn act(
 
 struct Desk<'a> {
     t: &'static Texts,
-    by_hand: &'a ByHand,
+    ops: &'a Operations,
     /// Those that have an applier here.
     event_types: &'a [String],
     seen: Seen,
-    person: Person<'a>,
+    person: Operator<'a>,
 }
 
 impl Desk<'_> {
@@ -270,12 +270,12 @@ impl Desk<'_> {
 
     fn payload(&self, text: &str) -> Result<Payload, Outcome> {
         let refused = |reason: String| Outcome::not(fill(self.t.did_refuse, &[&reason]));
-        self.by_hand.payload(text).map_err(refused)
+        self.ops.payload(text).map_err(refused)
     }
 
     /// A misspelt name would pause nothing.
     fn pause(&self, subject: &Subject) -> Outcome {
-        let ByHand { queues, targets, .. } = self.by_hand;
+        let Operations { queues, targets, .. } = self.ops;
         let is_known = match subject {
             Subject::Queue(name) => queues.iter().any(|queue| queue.name == *name),
             Subject::Target(name) => targets.contains(name),
@@ -288,7 +288,7 @@ impl Desk<'_> {
     }
 
     fn switch(&self, change: Change, subject: &Subject, done: &str) -> Outcome {
-        let ByHand { store, consumer, .. } = self.by_hand;
+        let Operations { store, consumer, .. } = self.ops;
         match store.transact_here(|tx| change(tx, consumer, subject, self.person)) {
             Ok(true) => Outcome::done(done),
             Ok(false) => Outcome::done(self.t.did_nothing),
@@ -315,7 +315,7 @@ impl Desk<'_> {
 
     /// Does something with a held message, or says what it means that it is `gone`.
     fn with(&self, id: i64, gone: Outcome, act: impl Fn(&HeldMessage) -> Outcome) -> Outcome {
-        let ByHand { store, consumer, .. } = self.by_hand;
+        let Operations { store, consumer, .. } = self.ops;
         match store.transact_here(|tx| find_held(tx, consumer, id)) {
             Ok(Some(message)) if !self.seen.is_still(&message) => {
                 Outcome::not(self.t.has_changed.to_owned())
@@ -336,13 +336,13 @@ impl Desk<'_> {
     }
 
     fn tell_retry(&self, subject: &str) -> Result<(), crate::store::TransactionError> {
-        let ByHand { store, consumer, .. } = self.by_hand;
-        store.transact_here(|tx| write_down(tx, consumer, self.person, Action::Retried, subject))
+        let Operations { store, consumer, .. } = self.ops;
+        store.transact_here(|tx| record_audit(tx, consumer, self.person, Action::Retried, subject))
     }
 
     fn tried(&self, held: Held<'_>) -> Outcome {
         let (t, is_correction) = (self.t, held.correction.is_some());
-        match self.by_hand.retry(held) {
+        match self.ops.retry(held) {
             Ok(Tried::Applied) => Outcome::done(t.did_applied),
             Ok(Tried::Duplicate) if is_correction => Outcome::not(t.did_not_correct.to_owned()),
             Ok(Tried::Duplicate) => Outcome::done(t.did_duplicate),
@@ -355,10 +355,10 @@ impl Desk<'_> {
 
     fn discard(&self, message: &HeldMessage) -> Outcome {
         let t = self.t;
-        if let Some(reason) = self.by_hand.cannot_settle(message) {
+        if let Some(reason) = self.ops.cannot_settle(message) {
             return Outcome::not(fill(t.no_event, &[&reason]));
         }
-        match self.by_hand.settle(message, self.person) {
+        match self.ops.settle(message, self.person) {
             Ok(Settlement::Settled) => Outcome::done(t.did_discard),
             Ok(Settlement::Dismissed) => Outcome::done(t.did_dismiss),
             Ok(Settlement::DoneBefore) => Outcome::not(t.did_before.to_owned()),
@@ -368,12 +368,12 @@ impl Desk<'_> {
     }
 
     fn send_again(&self, id: i64) -> Outcome {
-        let ByHand { store, consumer, targets, .. } = self.by_hand;
+        let Operations { store, consumer, targets, .. } = self.ops;
         let subject = format!("outbox/{id}");
         let again = store.transact_here(|tx| {
             let sent = send_again(tx, consumer, &[id], LONGEST_LEASE)?;
             if sent > 0 {
-                write_down(tx, consumer, self.person, Action::Retried, &subject)?;
+                record_audit(tx, consumer, self.person, Action::Retried, &subject)?;
             }
             let target = outgoing(tx, consumer, id)?.map(|(message, _)| message.target);
             let paused = paused_targets(tx, consumer)?;
@@ -389,7 +389,7 @@ impl Desk<'_> {
     }
 
     fn give_up(&self, id: i64) -> Outcome {
-        let ByHand { store, consumer, targets, .. } = self.by_hand;
+        let Operations { store, consumer, targets, .. } = self.ops;
         let given_up = store.transact_here(|tx| {
             discard_outgoing(tx, consumer, &[id], targets, LONGEST_LEASE, self.person)
         });
@@ -403,7 +403,7 @@ impl Desk<'_> {
     fn apply_again(&self, event_id: &str, payload: Option<Payload>, may_differ: bool) -> Outcome {
         let t = self.t;
         let seen = self.seen.again.map(|seen| usize::try_from(seen).unwrap_or(usize::MAX));
-        match self.by_hand.apply_again(event_id, payload, may_differ, self.person, seen) {
+        match self.ops.apply_again(event_id, payload, may_differ, self.person, seen) {
             Ok(Again::Applied) => Outcome::done(t.did_applied),
             Ok(Again::DoneBefore) => Outcome::done(t.did_again_before),
             Ok(Again::Refused(reason)) => Outcome::not(fill(t.did_refuse, &[&reason])),
@@ -420,7 +420,7 @@ impl Desk<'_> {
         if let Err(error) = self.tell_retry(&format!("cause/{cause}")) {
             return self.failed(error);
         }
-        let ByHand { store, consumer, .. } = self.by_hand;
+        let Operations { store, consumer, .. } = self.ops;
         let mut after = i64::MIN;
         let mut outcome = self.t.did_nothing;
         loop {
@@ -435,7 +435,7 @@ impl Desk<'_> {
 }
 
 type Change =
-    fn(&mut crate::store::DbConnection, &str, &Subject, Person<'_>) -> diesel::QueryResult<bool>;
+    fn(&mut crate::store::DbConnection, &str, &Subject, Operator<'_>) -> diesel::QueryResult<bool>;
 
 /// What came of it.
 pub fn page(guest: &Guest<'_>, outcomes: &[Outcome], back: &str) -> Markup {

@@ -6,11 +6,12 @@ use serde_json::{Value, json};
 use super::frame::{Guest, encoded, tag};
 use super::held::reason_texts;
 use super::texts::Texts;
-use crate::by_hand::time;
-use crate::store::{Action, Deed, HoldReason};
+use crate::ops::time;
+use crate::outcome::HoldReason;
+use crate::store::{Action, AuditEntry};
 
 /// What people did last.
-pub fn page(guest: &Guest<'_>, deeds: &[Deed]) -> Markup {
+pub fn page(guest: &Guest<'_>, deeds: &[AuditEntry]) -> Markup {
     let t = guest.texts;
     html! {
         div.headline { h1 { (t.activity) } p.quiet { (t.activity_lead) } }
@@ -34,7 +35,7 @@ pub fn page(guest: &Guest<'_>, deeds: &[Deed]) -> Markup {
 }
 
 /// With what it was done, as a link where there is something to see.
-fn subject(t: &Texts, deed: &Deed) -> Markup {
+fn subject(t: &Texts, deed: &AuditEntry) -> Markup {
     let event = |id: &str| html! { a href={ "/event?id=" (encoded(id)) } { code { (id) } } };
     if deed.action == Action::AppliedAgain.as_str() {
         return event(&deed.subject);
@@ -67,8 +68,8 @@ pub fn why_held(t: &Texts, reason: &str) -> Markup {
 }
 
 /// The same for scripts.
-pub fn json(deeds: &[Deed]) -> Value {
-    let deed = |deed: &Deed| {
+pub fn json(deeds: &[AuditEntry]) -> Value {
+    let deed = |deed: &AuditEntry| {
         json!({
             "done_at": time(deed.done_at),
             "done_by": deed.done_by,

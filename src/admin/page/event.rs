@@ -5,9 +5,9 @@ use maud::{Markup, html};
 use super::frame::{Guest, full, tag};
 use super::held::of_event;
 use super::payload::{document, pretty};
-use crate::apply::short_digest;
-use crate::by_hand::state;
-use crate::store::{Deed, EventRecord, HeldDecision, OutboxMessage};
+use crate::executor::short_digest;
+use crate::ops::state;
+use crate::store::{AuditEntry, EventRecord, HeldDecision, OutboxMessage};
 
 /// What is known of an event.
 pub struct Found {
@@ -74,7 +74,7 @@ fn shown(guest: &Guest<'_>, Found { id, record, unsent }: &Found) -> Markup {
     }
 }
 
-fn applied_again(guest: &Guest<'_>, again: &[Deed]) -> Markup {
+fn applied_again(guest: &Guest<'_>, again: &[AuditEntry]) -> Markup {
     html! {
         ul.plain { @for deed in again {
             li { (guest.when(deed.done_at)) " · " strong { (deed.done_by) } p.note { (deed.note) } }

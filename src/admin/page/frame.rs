@@ -5,7 +5,7 @@ use maud::{DOCTYPE, Markup, html};
 
 use super::texts::{Texts, fill};
 use crate::admin::access::{Role, Visitor};
-use crate::by_hand::time;
+use crate::ops::time;
 
 /// For whom a page is made.
 pub struct Guest<'a> {

@@ -7,9 +7,10 @@ use super::frame::{Guest, encoded, full, number, tag};
 use super::overview::is_for_a_person;
 use super::payload::{document, text};
 use super::texts::{Texts, fill};
-use crate::apply::short_digest;
-use crate::by_hand::{Beside, MAX_DIFFERENCES, time, time_utc};
-use crate::store::{HeldBrief, HeldCause, HeldMessage, HoldReason, MAX_HELD, NextTry, StoredClaim};
+use crate::executor::short_digest;
+use crate::ops::{Beside, MAX_DIFFERENCES, time, time_utc};
+use crate::outcome::{HoldReason, NextTry};
+use crate::store::{HeldBrief, HeldCause, HeldMessage, MAX_HELD, StoredClaim};
 
 /// Messages on a page: as many as can be decided about at once.
 pub const MESSAGES: usize = 50;

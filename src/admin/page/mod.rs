@@ -26,14 +26,14 @@ use maud::{Markup, html};
 use serde_json::{Value, json};
 
 use super::access::{Access, Denial, Role, Visitor, peer};
-use super::escape;
-use super::http::{Insight, Scene, Shared, json_response, troubles};
-use crate::by_hand::{Beside, event_json, unsent};
+use super::http::{RuntimeHandles, Scene, Shared, json_response, troubles};
+use crate::ops::{Beside, event_json, unsent};
 use crate::store::{
-    DbConnection, HeldBrief, HeldCause, HeldFilter, OutboxFilter, OutboxMessage, Person,
+    DbConnection, HeldBrief, HeldCause, HeldFilter, Operator, OutboxFilter, OutboxMessage,
     TransactionError, brief_held, count_outgoing, find_held, held_causes, inspect, last_deeds,
     list_held, list_outgoing, newest_of_cause, outgoing, paused, unknown_targets,
 };
+use crate::support::escape;
 use actions::Fields;
 use assets::{ASSETS, SCRIPT, STYLE};
 use frame::{Guest, Part, page};
@@ -271,7 +271,7 @@ async fn post(
     scene: &Scene,
 ) -> Answer {
     let t = guest.texts;
-    let Scene::Running(Insight { by_hand, event_types, .. }) = scene else {
+    let Scene::Running(RuntimeHandles { ops, event_types, .. }) = scene else {
         return not_begun(t, scene);
     };
     if visitor.role < Role::Operator {
@@ -291,12 +291,12 @@ async fn post(
     let name = visitor.name.clone().or_else(|| form.get("by").map(str::to_owned));
     let name = name.unwrap_or_else(|| "(token)".to_owned());
     let note = form.get("note").unwrap_or_default().trim().to_owned();
-    let (by_hand, event_types) = (by_hand.clone(), event_types.clone());
-    let store = by_hand.store.clone();
+    let (ops, event_types) = (ops.clone(), event_types.clone());
+    let store = ops.store.clone();
     let work = actix::spawn(async move {
         let act = move |_: &_| {
-            let person = Person { name: &name, note: &note };
-            actions::act(t, &by_hand, &event_types, &request, seen, person)
+            let person = Operator { name: &name, note: &note };
+            actions::act(t, &ops, &event_types, &request, seen, person)
         };
         store.run(act).await
     });
@@ -344,20 +344,20 @@ async fn get(guest: &Guest<'_>, path: &str, query: &Fields, shared: &Shared) -> 
     found.unwrap_or_else(|error| away(t, &error))
 }
 
-impl Insight {
+impl RuntimeHandles {
     /// Reads for the page, with the consumer's name.
     async fn read<T: Send + 'static>(
         &self,
         work: impl FnOnce(&mut DbConnection, &str) -> diesel::QueryResult<T> + Send + 'static,
     ) -> Result<T, TransactionError> {
-        let consumer = self.by_hand.consumer.clone();
+        let consumer = self.ops.consumer.clone();
         self.reading.read(TIME_LIMIT, move |tx| work(tx, &consumer)).await
     }
 }
 
 type Found = Result<Answer, TransactionError>;
 
-async fn causes_page(guest: &Guest<'_>, insight: &Insight) -> Found {
+async fn causes_page(guest: &Guest<'_>, insight: &RuntimeHandles) -> Found {
     let causes = insight.read(held_causes).await?;
     let json = causes.iter().map(HeldCause::json).collect();
     Ok(Answer::new(Part::Held, guest.texts.held, held::causes(guest, &causes), json).live())
@@ -365,7 +365,7 @@ async fn causes_page(guest: &Guest<'_>, insight: &Insight) -> Found {
 
 async fn cause_page(
     guest: &Guest<'_>,
-    insight: &Insight,
+    insight: &RuntimeHandles,
     id: Option<i64>,
     after_id: Option<i64>,
 ) -> Found {
@@ -386,11 +386,11 @@ async fn cause_page(
     Ok(Answer::new(Part::Held, held::reason_texts(guest.texts, &cause.reason).0, html, json))
 }
 
-async fn message_page(guest: &Guest<'_>, insight: &Insight, id: Option<i64>) -> Found {
-    let by_hand = insight.by_hand.clone();
+async fn message_page(guest: &Guest<'_>, insight: &RuntimeHandles, id: Option<i64>) -> Found {
+    let ops = insight.ops.clone();
     let read = move |tx: &mut DbConnection, consumer: &str| {
         let found = id.map(|id| find_held(tx, consumer, id)).transpose()?.flatten();
-        found.map(|message| Beside::look(tx, &by_hand, message)).transpose()
+        found.map(|message| Beside::look(tx, &ops, message)).transpose()
     };
     let Some(beside) = insight.read(read).await? else {
         return Ok(Answer::error(StatusCode::NOT_FOUND, guest.texts.no_longer_held));
@@ -399,12 +399,12 @@ async fn message_page(guest: &Guest<'_>, insight: &Insight, id: Option<i64>) -> 
     Ok(Answer::new(Part::Held, &title, held::message(guest, &beside), beside.json()))
 }
 
-async fn event_page(guest: &Guest<'_>, insight: &Insight, id: Option<String>) -> Found {
+async fn event_page(guest: &Guest<'_>, insight: &RuntimeHandles, id: Option<String>) -> Found {
     let title = guest.texts.event;
     let Some(id) = id.filter(|id| !id.is_empty()) else {
         return Ok(Answer::new(Part::Event, title, event::page(guest, None), Value::Null));
     };
-    let targets = insight.by_hand.targets.clone();
+    let targets = insight.ops.targets.clone();
     let find = move |tx: &mut DbConnection, consumer: &str| {
         let record = inspect(tx, consumer, &id)?;
         Ok(event::Found { unsent: unsent(tx, consumer, &id, &targets)?, id, record })
@@ -415,8 +415,8 @@ async fn event_page(guest: &Guest<'_>, insight: &Insight, id: Option<String>) ->
     Ok(Answer::new(Part::Event, title, event::page(guest, Some(&found)), json))
 }
 
-async fn outbox_page(guest: &Guest<'_>, insight: &Insight, overview: &Overview) -> Found {
-    let targets = insight.by_hand.targets.clone();
+async fn outbox_page(guest: &Guest<'_>, insight: &RuntimeHandles, overview: &Overview) -> Found {
+    let targets = insight.ops.targets.clone();
     let unknown = insight.read(move |tx, consumer| unknown_targets(tx, consumer, &targets)).await?;
     let json = json!({ "targets": overview.json()["targets"], "undeclared": unknown });
     let html = outbox::targets(guest, &overview.outbox(guest, ""), &unknown);
@@ -425,7 +425,7 @@ async fn outbox_page(guest: &Guest<'_>, insight: &Insight, overview: &Overview) 
 
 async fn target_page(
     guest: &Guest<'_>,
-    insight: &Insight,
+    insight: &RuntimeHandles,
     overview: &Overview,
     name: &str,
     after_id: Option<i64>,
@@ -442,10 +442,7 @@ async fn target_page(
         Ok((dead, list_outgoing(tx, consumer, &waiting, outbox::MESSAGES as i64)?))
     };
     let (dead, waiting) = insight.read(read).await?;
-    if dead.is_empty()
-        && waiting.is_empty()
-        && !insight.by_hand.targets.iter().any(|one| one == name)
-    {
+    if dead.is_empty() && waiting.is_empty() && !insight.ops.targets.iter().any(|one| one == name) {
         return Ok(Answer::error(StatusCode::NOT_FOUND, guest.texts.no_target));
     }
     let all = |of: &[OutboxMessage]| {
@@ -456,7 +453,7 @@ async fn target_page(
     Ok(Answer::new(Part::Outbox, name, outbox::target(guest, name, &state, &dead, &waiting), json))
 }
 
-async fn outgoing_page(guest: &Guest<'_>, insight: &Insight, id: Option<i64>) -> Found {
+async fn outgoing_page(guest: &Guest<'_>, insight: &RuntimeHandles, id: Option<i64>) -> Found {
     let read = move |tx: &mut DbConnection, consumer: &str| {
         Ok(id.map(|id| outgoing(tx, consumer, id)).transpose()?.flatten())
     };
@@ -487,7 +484,7 @@ fn export(scene: Arc<Scene>, cause: Option<i64>) -> HttpResponse {
     HttpResponse::Ok().content_type("application/jsonl").streaming(lines)
 }
 
-async fn activity_page(guest: &Guest<'_>, insight: &Insight) -> Found {
+async fn activity_page(guest: &Guest<'_>, insight: &RuntimeHandles) -> Found {
     let deeds = insight.read(|tx, consumer| last_deeds(tx, consumer, DEEDS)).await?;
     let html = activity::page(guest, &deeds);
     Ok(Answer::new(Part::Activity, guest.texts.activity, html, activity::json(&deeds)))
@@ -525,7 +522,7 @@ async fn look(shared: &Shared, scene: &Scene) -> Overview {
     let view = insight.eye.look().await;
     let status = view.as_ref().map(|view| &view.status);
     let histories = shared.histories();
-    let queues = insight.by_hand.queues.iter().enumerate().map(|(number, queue)| QueueState {
+    let queues = insight.ops.queues.iter().enumerate().map(|(number, queue)| QueueState {
         name: queue.name.clone(),
         history: histories.get(number).cloned().unwrap_or_default(),
         limit: queue.max_unacked,

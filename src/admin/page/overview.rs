@@ -10,7 +10,8 @@ use super::chart::{bar, chart};
 use super::frame::{Guest, full, number, rate, tag};
 use super::texts::{Texts, fill};
 use crate::admin::history::{Counted, History, Pace};
-use crate::store::{HeldCause, HoldReason, Subject};
+use crate::outcome::HoldReason;
+use crate::store::{HeldCause, Subject};
 
 /// What is so now.
 pub struct Overview {

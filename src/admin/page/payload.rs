@@ -3,9 +3,9 @@
 use maud::{Markup, html};
 
 use super::texts::Texts;
-use crate::by_hand::Difference;
 use crate::event::below;
 use crate::event::json::{Json, Node, parse};
+use crate::ops::Difference;
 
 /// Bytes of a body that are shown.
 const SHOWN: usize = 64 << 10;

@@ -7,7 +7,7 @@ use std::time::Duration;
 use super::super::Failure;
 use super::stage::{Scene, State, VISIBILITY_SECONDS};
 use crate::emulator::Fault;
-use crate::failpoint::FailPoint;
+use crate::support::failpoint::FailPoint;
 
 /// For so long a message belongs to the worker that is about to send it: the target's time-out, and 5 s.
 const SHARE: Duration = Duration::from_secs(6);

@@ -72,7 +72,7 @@ pub fn drill(
         let stage = Stage::set_up(config.as_ref())?;
         let failed = tokio::select! {
             failed = play_all(&stage, &wanted, arguments.json) => Ok(failed),
-            signal = crate::signals::stop_requested() => Err(signal),
+            signal = crate::support::signals::stop_requested() => Err(signal),
         };
         stage.clear().await?;
         match failed {

@@ -17,11 +17,11 @@ use crate::config::Config;
 use crate::emulator::queue::Attributes;
 use crate::emulator::{Emulator, EmulatorOptions, QueueSpec};
 use crate::event::Envelope;
-use crate::failpoint::{FailPoint, announcement};
 use crate::store::{
     DatabaseUrl, DbConnection, HeldFilter, OutboxFilter, Scratch, Store, list_held, list_outgoing,
     migrate,
 };
+use crate::support::failpoint::{FailPoint, announcement};
 
 /// Of each worker, and of the drills themselves.
 const CONNECTIONS: u32 = 4;

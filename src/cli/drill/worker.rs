@@ -6,8 +6,8 @@ use std::time::Duration;
 use clap::Args;
 
 use super::super::{Failure, run};
-use crate::failpoint::{FailAction, FailPoint, arm};
 use crate::service::Service;
+use crate::support::failpoint::{FailAction, FailPoint, arm};
 
 #[derive(Args)]
 pub struct WorkerArguments {

@@ -12,13 +12,14 @@ use clap::{Args, Subcommand};
 
 use super::Failure;
 use super::tables::{ListingArguments, ShowArguments, Tables, print_table, printable};
-use crate::apply::{Correction, Held};
-use crate::by_hand::{ByHand, Settlement, Tried, time};
 use crate::event::Payload;
+use crate::executor::{Correction, Held};
+use crate::ops::{Operations, Settlement, Tried, time};
+use crate::outcome::HoldReason;
 use crate::service::Service;
 use crate::store::{
-    Action, HeldCause, HeldFilter, HeldMessage, HoldReason, Person, Subject, find_held,
-    held_causes, list_held, paused, write_down,
+    Action, HeldCause, HeldFilter, HeldMessage, Operator, Subject, find_held, held_causes,
+    list_held, paused, record_audit,
 };
 
 /// Messages that are read at a time.
@@ -273,7 +274,7 @@ fn all(tables: &Tables, ids: &[i64]) -> Result<Vec<HeldMessage>, Failure> {
 }
 
 fn retry(service: &Service, tables: &Tables, arguments: &RetryArguments) -> Result<(), Failure> {
-    let retry = by_hand(service, tables)?;
+    let retry = ops(service, tables)?;
     let read = |file: &PathBuf| read_payload(&retry, file);
     let payload = arguments.payload.as_ref().map(read).transpose()?;
     if payload.is_some() && arguments.ids.len() != 1 {
@@ -346,22 +347,22 @@ fn tell_retry(tables: &Tables, arguments: &RetryArguments) -> Result<(), Failure
         (true, Some(cause)) => format!("cause/{cause}"),
         (true, None) => "message/all that filters let through".to_owned(),
     };
-    let person = Person { name: &who(), note: &arguments.note };
-    tables.change(|tx, consumer| write_down(tx, consumer, person, Action::Retried, &subject))
+    let person = Operator { name: &who(), note: &arguments.note };
+    tables.change(|tx, consumer| record_audit(tx, consumer, person, Action::Retried, &subject))
 }
 
-pub fn by_hand(service: &Service, tables: &Tables) -> Result<ByHand, Failure> {
-    service.by_hand(&tables.config, tables.store.clone()).map_err(Failure::usage)
+pub fn ops(service: &Service, tables: &Tables) -> Result<Operations, Failure> {
+    service.ops(&tables.config, tables.store.clone()).map_err(Failure::usage)
 }
 
-pub fn read_payload(by_hand: &ByHand, file: &Path) -> Result<Payload, Failure> {
-    let payload = by_hand.payload(&super::event_file::read_document(file)?);
+pub fn read_payload(ops: &Operations, file: &Path) -> Result<Payload, Failure> {
+    let payload = ops.payload(&super::event_file::read_document(file)?);
     payload.map_err(|reason| Failure::usage(format!("{}: {reason}", file.display())))
 }
 
 /// Whether nothing is left to do, and what happened.
 fn retry_one(
-    retry: &ByHand,
+    retry: &Operations,
     message: &HeldMessage,
     arguments: &RetryArguments,
     payload: Option<&Payload>,
@@ -369,7 +370,7 @@ fn retry_one(
     let was_not_applied = arguments.not_applied
         || arguments.past_horizon && message.reason != HoldReason::Unclear.as_str();
     let name = who();
-    let person = Person { name: &name, note: &arguments.note };
+    let person = Operator { name: &name, note: &arguments.note };
     let correction = payload.map(|payload| Correction { payload, person });
     let outcome =
         retry.retry(Held { message, was_not_applied, correction }).map_err(Failure::running)?;
@@ -410,9 +411,9 @@ fn give_up(
     tables: &Tables,
     arguments: &DiscardArguments,
 ) -> Result<(), Failure> {
-    let retry = by_hand(service, tables)?;
+    let retry = ops(service, tables)?;
     let name = who();
-    let person = Person { name: &name, note: &arguments.note };
+    let person = Operator { name: &name, note: &arguments.note };
     let mut done_before = 0;
     let mut settled = HashSet::new();
     for message in all(tables, &arguments.ids)? {

@@ -2,12 +2,13 @@
 
 use super::super::Failure;
 use super::super::tables::{Tables, print_columns, printable, printable_lines};
-use super::{by_hand, next_try};
-use crate::apply::short_digest;
-use crate::by_hand::{Beside, Difference, time, time_utc};
+use super::{next_try, ops};
 use crate::event::Event;
+use crate::executor::short_digest;
+use crate::ops::{Beside, Difference, time, time_utc};
+use crate::outcome::HoldReason;
 use crate::service::Service;
-use crate::store::{HeldMessage, HoldReason, StoredClaim};
+use crate::store::{HeldMessage, StoredClaim};
 
 pub fn show(
     service: &Service,
@@ -15,8 +16,8 @@ pub fn show(
     message: HeldMessage,
     as_object: bool,
 ) -> Result<(), Failure> {
-    let by_hand = by_hand(service, tables)?;
-    let beside = tables.read(|tx, _| Beside::look(tx, &by_hand, message))?;
+    let ops = ops(service, tables)?;
+    let beside = tables.read(|tx, _| Beside::look(tx, &ops, message))?;
     if as_object {
         let mut object = beside.json();
         if let Ok(event) = &beside.event {

@@ -5,7 +5,7 @@ use serde_json::{Map, Value};
 use super::charset::{Charset, strip_bom};
 use super::fields::append;
 use crate::event::Malformed;
-use crate::urlencoded;
+use crate::support::urlencoded;
 
 /// Whether `body` starts with `name=`, where the `=` is not Base64 padding.
 pub fn is_form(body: &[u8]) -> bool {

@@ -42,7 +42,7 @@ impl Decision<'_> {
 
 /// Who decides, and why.
 #[derive(Debug, Clone, Copy)]
-pub struct Person<'a> {
+pub struct Operator<'a> {
     /// His name, as far as is known.
     pub name: &'a str,
     /// Why, in his words.
@@ -79,7 +79,7 @@ pub fn decide(
     tx: &mut DbConnection,
     consumer: &str,
     message: &HeldMessage,
-    person: Person<'_>,
+    person: Operator<'_>,
     decision: Decision<'_>,
 ) -> QueryResult<bool> {
     let locked = lock(tx, &[message])?;
@@ -121,7 +121,7 @@ pub fn decide_unsent(
     tx: &mut DbConnection,
     consumer: &str,
     messages: &[(OutboxMessage, String)],
-    person: Person<'_>,
+    person: Operator<'_>,
 ) -> QueryResult<()> {
     for (message, payload) in messages {
         diesel::insert_into(d::table)

@@ -14,6 +14,7 @@ use super::super::schema::{hapax_paused as paused, held_cause as c, held_message
 use super::cause::{Cause, Change, HeldCause, LONGEST_ASKING, bounded, count, held_causes};
 use super::text::{Decoded, storable, storable_option};
 use super::{HeldMessage, HoldReason, NewHeldMessage, shortened};
+use crate::outcome::SUSPECT_DELIVERIES;
 
 /// Writes a set of messages down. Copies of what is held already are counted there, and change nothing else. Belongs in a
 /// transaction.
@@ -465,8 +466,6 @@ pub fn look(
     })
 }
 
-/// A message that was received so often without anybody seeing what became of it may be what ends the process.
-pub const SUSPECT_DELIVERIES: u32 = 5;
 /// Suspects that are taken at a time. They are tried one by one, and if one of them ends the process, all count as tried.
 const MAX_SUSPECTS: i64 = 16;
 

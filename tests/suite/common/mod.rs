@@ -18,12 +18,12 @@ use std::time::{Duration, Instant};
 
 use diesel::prelude::*;
 use diesel::sql_types::{BigInt, Binary, Text};
-use hapax::actors::{Observation, Observer};
 use hapax::cmq::{Client, Credentials, Endpoint};
 use hapax::config::Config;
 use hapax::emulator::{Emulator, EmulatorOptions};
 use hapax::store::{Store, StoreError};
 use hapax::{Applier, RunningService, Service, ServiceError};
+use hapax::{Observation, Observer};
 pub use pgbouncer::{PgBouncer, SERVER_CONNECTIONS};
 use rand::SeedableRng;
 use rand::rngs::StdRng;

@@ -1,9 +1,9 @@
 //! `for_each`: one execution of a statement per array element.
 
-use hapax::apply::Verdict;
+use hapax::executor::Verdict;
 use hapax::store::HoldReason;
 
-use super::{application, body, config, database, deliver};
+use super::{body, config, database, deliver, executor};
 use crate::common::{Cut, Database, Kind, Wire, hapax, run, store_at, try_config};
 
 crate::on_each_database!(
@@ -39,7 +39,7 @@ fn orders(first: usize, items: &[&str]) -> Vec<String> {
 }
 
 fn apply(database: &Database, applier: &str, items: &[&str]) -> Vec<(Verdict, String)> {
-    deliver(&application(database, database.store(), applier), &orders(0, items))
+    deliver(&executor(database, database.store(), applier), &orders(0, items))
 }
 
 fn rows(database: &Database) -> Vec<String> {
@@ -183,10 +183,10 @@ fn elements_take_no_round_trips_where_events_take_none() {
         let mut url: url::Url = database.url.parse().unwrap();
         let wire = Wire::to(url.port().unwrap(), Cut::Never, 1);
         url.set_port(Some(wire.port)).unwrap();
-        let application = application(&database, store_at(url.as_str()), ORDER);
+        let executor = executor(&database, store_at(url.as_str()), ORDER);
         let [_, few, more] = [1, 2, 30].map(|count| {
             let before = wire.round_trips();
-            assert_applied(&deliver(&application, &orders(count * 10, &[many(count).as_str(); 4])));
+            assert_applied(&deliver(&executor, &orders(count * 10, &[many(count).as_str(); 4])));
             wire.round_trips() - before
         });
         assert_eq!(few, more, "{kind:?}");

@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use hapax::apply::Verdict;
+use hapax::executor::Verdict;
 use hapax::store::HoldReason;
 use serde::Deserialize;
 
-use super::{application, database, deliver};
+use super::{database, deliver, executor};
 use crate::common::{Database, Kind};
 
 crate::on_each_database!(
@@ -99,10 +99,8 @@ impl Case {
         let applier = format!("sql = {sql:?}\nparameters.v = {{ {} }}", self.parameter);
         let payloads =
             inputs.iter().enumerate().map(|(id, input)| format!(r#"{{"id":{id},"v":{input}}}"#));
-        let results = deliver(
-            &application(database, database.store(), &applier),
-            &payloads.collect::<Vec<_>>(),
-        );
+        let results =
+            deliver(&executor(database, database.store(), &applier), &payloads.collect::<Vec<_>>());
         let text = if database.kind == Kind::Mysql { "CHAR" } else { "TEXT" };
         let read = self.read.as_deref().unwrap_or("c");
         let result = |(id, (verdict, reason))| match verdict {

@@ -5,8 +5,8 @@ mod matrix;
 
 use std::time::Duration;
 
-use hapax::apply::{Application, Candidate, Verdict, apply_batch};
 use hapax::event::Envelope;
+use hapax::executor::{BatchExecutor, Candidate, Verdict, apply_batch};
 use hapax::store::{Store, migrate};
 
 use crate::common::{Database, Kind, config_text, parse_config};
@@ -24,10 +24,10 @@ fn config(database: &Database, applier: &str) -> String {
         .replace("[database]", "[database]\ntime_zone = \"+08:00\"")
 }
 
-fn application(database: &Database, store: Store, applier: &str) -> Application {
+fn executor(database: &Database, store: Store, applier: &str) -> BatchExecutor {
     let declared = parse_config(&config(database, applier)).appliers[0].clone();
     assert_eq!(declared.check(&store), [], "{applier}");
-    Application::new("c", "v", declared, store)
+    BatchExecutor::new("c", "v", declared, store)
 }
 
 fn body(payload: &str) -> String {
@@ -35,10 +35,10 @@ fn body(payload: &str) -> String {
 }
 
 /// Applies the payloads as one batch.
-fn deliver(application: &Application, payloads: &[String]) -> Vec<(Verdict, String)> {
+fn deliver(executor: &BatchExecutor, payloads: &[String]) -> Vec<(Verdict, String)> {
     let mut events: Vec<_> =
         payloads.iter().map(|payload| Envelope::default().read(&body(payload)).unwrap()).collect();
     events.iter_mut().for_each(|event| event.time_zone = "+08:00".parse().unwrap());
     let batch: Vec<_> = events.iter().map(|event| Candidate::new(event, "q", "m")).collect();
-    apply_batch(application, &batch, Duration::from_secs(60))
+    apply_batch(executor, &batch, Duration::from_secs(60))
 }

@@ -10,18 +10,20 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::actors::applications;
 use crate::applier::Registry;
-use crate::apply::{
-    Application, Candidate, Held, Verdict, apply_batch, claim_in_doubt, claim_of, is_of,
-};
 use crate::config::{Config, Queue};
 use crate::event::{Envelope, Event, Payload};
-use crate::outbox::Outlet;
+use crate::executor::executors;
+use crate::executor::{
+    BatchExecutor, Candidate, Held, apply_batch, claim_in_doubt, claim_of, is_of,
+};
+use crate::outbox::OutboxWriter;
+use crate::outcome::HoldReason;
+use crate::outcome::Verdict;
 use crate::store::{
-    Abort, Aborted, Claim, DbConnection, Decision, EventKey, Frame, HeldMessage, HoldReason,
-    MAX_HELD, Person, Renewal, Store, TransactionError, claim, compare_again, decide,
-    event_type_number, forget_claim, forgetting_rules, lock, renew, with_copies,
+    Abort, Aborted, Claim, DbConnection, Decision, EventKey, Frame, HeldMessage, MAX_HELD,
+    Operator, Renewal, Store, TransactionError, claim, compare_again, decide, event_type_number,
+    forget_claim, forgetting_rules, lock, renew, with_copies,
 };
 
 pub use again::Again;
@@ -67,26 +69,26 @@ pub enum Settlement {
 const CORRECTION_FAILED: &str = "; a correction failed: ";
 
 /// What is needed to settle held messages.
-pub struct ByHand {
+pub struct Operations {
     /// Whose messages.
     pub consumer: String,
     /// The database.
     pub store: Store,
     /// By event type.
-    pub applications: BTreeMap<String, Arc<Application>>,
+    pub executors: BTreeMap<String, Arc<BatchExecutor>>,
     /// As they are configured.
     pub queues: Vec<Queue>,
     /// The names of those that are declared.
     pub targets: Vec<String>,
 }
 
-impl ByHand {
+impl Operations {
     /// With these appliers.
     pub fn new(registry: &Registry, config: &Config, store: Store) -> Self {
-        let outlet = Outlet::to_table(&config.targets);
+        let outlet = OutboxWriter::to_table(&config.targets);
         Self {
             consumer: config.consumer.clone(),
-            applications: applications(config, &store, registry, &outlet),
+            executors: executors(config, &store, registry, &outlet),
             queues: config.queues_for(registry),
             targets: config.target_names(),
             store,
@@ -144,7 +146,7 @@ impl ByHand {
             // Nothing is written down: another program with this consumer may know its queue.
             Err(detail) => return Ok(Tried::Held(HoldReason::Malformed, detail)),
         };
-        let Some(application) = self.applications.get(&event.event_type) else {
+        let Some(executor) = self.executors.get(&event.event_type) else {
             return self.without_applier(held, &event);
         };
         if held_for(message) == HoldReason::Unclear && !was_not_applied {
@@ -158,7 +160,7 @@ impl ByHand {
             is_doubtful: held_for(message) == HoldReason::Unclear,
             ..Candidate::new(&event, &message.queue, &message.message_id)
         };
-        let (verdict, detail) = apply_batch(application, &[candidate], TIME_LIMIT).remove(0);
+        let (verdict, detail) = apply_batch(executor, &[candidate], TIME_LIMIT).remove(0);
         let reason = match verdict {
             Verdict::Applied => {
                 self.compare_others(&event, false);
@@ -199,7 +201,7 @@ impl ByHand {
 
     /// Other held messages of an event that is claimed by a person's word. If that fails they wait for a person, as before.
     fn compare_others(&self, Event { id, event_type, .. }: &Event, only_in_hand: bool) {
-        if self.applications.contains_key(event_type) {
+        if self.executors.contains_key(event_type) {
             let compare =
                 |tx: &mut _| compare_again(tx, &self.consumer, id, event_type, only_in_hand);
             _ = self.store.transact_here(compare);
@@ -330,7 +332,7 @@ impl ByHand {
     pub fn settle(
         &self,
         message: &HeldMessage,
-        person: Person<'_>,
+        person: Operator<'_>,
     ) -> Result<Settlement, TransactionError> {
         let event = self.event(message).ok();
         let key = event.as_ref().map(|event| EventKey::new(&self.consumer, &event.id));

@@ -2,8 +2,8 @@
 
 use std::time::{Duration, Instant};
 
-use crate::apply::Verdict;
-use crate::store::HoldReason;
+use crate::outcome::HoldReason;
+use crate::outcome::Verdict;
 
 /// What the mind is told once.
 #[derive(Debug, Clone)]

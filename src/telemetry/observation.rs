@@ -6,7 +6,8 @@ use std::time::Duration;
 use chrono::NaiveDateTime;
 
 use crate::event::TraceParent;
-use crate::store::{Hash, HeldCause, HoldReason};
+use crate::outcome::HoldReason;
+use crate::store::{Hash, HeldCause};
 
 /// One thing that happened. `event_id` is the idempotency key, `message_id` the queue's; `reason`,
 /// `detail` and `why` are sentences for a person.

@@ -4,11 +4,12 @@ use base64::prelude::{BASE64_STANDARD, Engine};
 use chrono::{DateTime, NaiveDateTime, SecondsFormat};
 use serde_json::{Value, json};
 
-use super::{ByHand, Difference, differences};
-use crate::apply::short_digest;
+use super::{Difference, Operations, differences};
 use crate::event::{Digest, Event, hex};
+use crate::executor::short_digest;
+use crate::outcome::HoldReason;
 use crate::store::{
-    DbConnection, Deed, EventRecord, HeldBrief, HeldCause, HeldDecision, HeldMessage, HoldReason,
+    AuditEntry, DbConnection, EventRecord, HeldBrief, HeldCause, HeldDecision, HeldMessage,
     StoredClaim, inspect,
 };
 
@@ -31,12 +32,12 @@ impl Beside {
     /// The database's.
     pub fn look(
         tx: &mut DbConnection,
-        by_hand: &ByHand,
+        ops: &Operations,
         message: HeldMessage,
     ) -> diesel::QueryResult<Self> {
-        let event = by_hand.event(&message);
+        let event = ops.event(&message);
         let id = message.event_id.as_deref();
-        let record = id.map(|id| inspect(tx, &by_hand.consumer, id)).transpose()?;
+        let record = id.map(|id| inspect(tx, &ops.consumer, id)).transpose()?;
         let claim = record.as_ref().and_then(|record| record.claim.as_ref());
         let differences = match (&event, claim.and_then(|claim| claim.payload.as_deref())) {
             (Ok(event), Some(kept)) => crate::event::json::parse(kept)
@@ -186,7 +187,7 @@ pub fn event_json(id: &str, record: &EventRecord) -> Value {
         })
     };
     let again =
-        |one: &Deed| json!({ "at": time(one.done_at), "by": one.done_by, "note": one.note });
+        |one: &AuditEntry| json!({ "at": time(one.done_at), "by": one.done_by, "note": one.note });
     let claim = record.claim.as_ref().map(|claim| claim_json(id, claim));
     let discarded = record
         .decisions

@@ -7,10 +7,10 @@ use serde_json::{Value, json};
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 
-use crate::actors::Observation;
 use crate::config;
 use crate::event::{SpanPlace, Tracing};
-use crate::http::{Connections, with_causes};
+use crate::support::http::{Connections, with_causes};
+use crate::telemetry::Observation;
 
 /// Spans that wait to be sent; more are left out.
 const MAX_WAITING: usize = 8_192;

@@ -624,5 +624,4 @@ impl<B> Mind<B> {
 }
 
 #[cfg(test)]
-#[path = "tests.rs"]
 mod tests;

@@ -1,17 +1,18 @@
 //! Retries a message that was held whole, on a queue that now splits its messages.
 
-use super::{ByHand, Tried, held_for};
-use crate::apply::Held;
+use super::{Operations, Tried, held_for};
 use crate::event::{Content, Envelope, Part};
+use crate::executor::Held;
+use crate::outcome::HoldReason;
 use crate::store::{
-    DbConnection, HeldMessage, HoldReason, NewHeldMessage, find_by_hold_key, lock, park, release,
+    DbConnection, HeldMessage, NewHeldMessage, find_by_hold_key, lock, park, release,
 };
 
 /// Limits of one INSERT, well below the databases' limits on parameters and packet size.
 const INSERT_ROWS: usize = 256;
 const INSERT_BYTES: usize = 1 << 20;
 
-impl ByHand {
+impl Operations {
     /// Replaces the row with one row per element in one transaction, then tries each of them.
     pub(super) fn split_and_retry(
         &self,

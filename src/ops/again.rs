@@ -1,9 +1,11 @@
 //! An event that was applied by a wrong statement is applied again, with a claim of its own beside the first.
 
-use super::{ByHand, TIME_LIMIT, state, unsent};
-use crate::apply::{self, Candidate, Verdict, apply_batch};
+use super::{Operations, TIME_LIMIT, state, unsent};
 use crate::event::{Digest, Event, Payload};
-use crate::store::{HoldReason, Person, inspect};
+use crate::executor::{self, Candidate, apply_batch};
+use crate::outcome::HoldReason;
+use crate::outcome::Verdict;
+use crate::store::{Operator, inspect};
 
 /// What came of it.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -21,7 +23,7 @@ pub enum Again {
     Unclear(String),
 }
 
-impl ByHand {
+impl Operations {
     /// Applies an event again that was applied before, once for each reason that a person gives. With `payload`, or with its
     /// own, if that was kept; one that differs from what was applied only if it `may_differ`, for it could be another event's. What
     /// it sends to others has the keys that it had, so that nobody takes it for something new. `seen` is how often it had been
@@ -34,13 +36,13 @@ impl ByHand {
         event_id: &str,
         payload: Option<Payload>,
         may_differ: bool,
-        person: Person<'_>,
+        person: Operator<'_>,
         seen: Option<usize>,
     ) -> Result<Again, String> {
         let Self { consumer, store, targets, .. } = self;
         let refuse = |reason: &str| Ok(Again::Refused(reason.to_owned()));
         // One reason, however it was typed.
-        let person = Person { note: person.note.trim(), ..person };
+        let person = Operator { note: person.note.trim(), ..person };
         if person.note.is_empty() {
             return refuse("say why: the event is applied once for each reason");
         }
@@ -59,9 +61,9 @@ impl ByHand {
             );
         };
         if !unsent.is_empty() {
-            return refuse(apply::WAITS_TO_BE_SENT);
+            return refuse(executor::WAITS_TO_BE_SENT);
         }
-        let Some(application) = self.applications.get(&claim.event_type) else {
+        let Some(executor) = self.executors.get(&claim.event_type) else {
             return refuse("no applier for its type is declared here");
         };
         let is_given = payload.is_some();
@@ -100,12 +102,12 @@ impl ByHand {
         // Applied was what a person had written, and the claim has what came.
         let corrected = record.decisions.iter().find_map(|made| made.payload.as_deref());
         let is_same = match corrected {
-            Some(corrected) => apply::has_payload(&event, corrected),
+            Some(corrected) => executor::has_payload(&event, corrected),
             None => envelopes.iter().any(|envelope| {
                 let ignored: Vec<_> = envelope.ignored_fields().cloned().collect();
                 let reduced = Digest::without(&ignored, &event.event_type, &event.payload.json());
                 let (digest, ignored_fields) = (reduced.unwrap_or(digest), Some(ignored.into()));
-                apply::is_of(
+                executor::is_of(
                     &Event { digest, ignored_fields, ..event.clone() },
                     &claim.claim.digest,
                 )
@@ -118,10 +120,10 @@ impl ByHand {
             );
         }
         let candidate = Candidate {
-            again: Some(apply::Again { person, seen }),
+            again: Some(executor::Again { person, seen }),
             ..Candidate::new(&event, "", &claim.message_id)
         };
-        let (verdict, reason) = apply_batch(application, &[candidate], TIME_LIMIT).remove(0);
+        let (verdict, reason) = apply_batch(executor, &[candidate], TIME_LIMIT).remove(0);
         Ok(match verdict {
             Verdict::Applied => Again::Applied,
             Verdict::Duplicate => Again::DoneBefore,

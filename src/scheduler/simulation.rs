@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use super::{Do, EventType, Input, Message, Mind, ParkError, Settings, Source, Verdict};
-use crate::store::HoldReason;
+use crate::outcome::HoldReason;
 use database::Database;
 use queue::{Poll, Queue};
 

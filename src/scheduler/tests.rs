@@ -1,7 +1,7 @@
 //! A table of cases for each rule.
 
 use super::*;
-use crate::store::HoldReason;
+use crate::outcome::HoldReason;
 
 const SECOND: Duration = Duration::from_secs(1);
 const VISIBILITY: Duration = Duration::from_secs(30);

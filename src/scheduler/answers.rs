@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::{Message, Mind, ParkError, Source, Table, Verdict};
-use crate::store::HoldReason;
+use crate::outcome::HoldReason;
 
 /// A message that failed alone is tried once more after this time.
 const SECOND_TRY_PAUSE: Duration = Duration::from_millis(500);

@@ -2,6 +2,7 @@
 
 mod database;
 mod id_settings;
+pub(crate) mod mysql_lint;
 mod running;
 
 use std::net::SocketAddr;
@@ -12,16 +13,18 @@ use std::time::Duration;
 use diesel_migrations::EmbeddedMigrations;
 use serde::de::DeserializeOwned;
 
-use crate::actors::{Actors, Observer, Parts, Received};
-use crate::admin::{AdminServer, Insight, Metrics, Seen, Traces, Window};
+use crate::actors::{Actors, Parts, Received};
+use crate::admin::{AdminServer, Metrics, RuntimeHandles, Seen, Window};
 use crate::applier::{Applier, Error, Event, Registry};
-use crate::by_hand::ByHand;
 use crate::cmq::{Client, CmqError, CredentialProvider, ProviderError};
 use crate::config::{Admin, Config, ConfigError, Problem};
 use crate::event::Decoder;
-use crate::http::with_causes;
-use crate::outbox::Carrier;
+use crate::ops::Operations;
+use crate::outbox::Transport;
 use crate::store::{Connection, Store, StoreError};
+use crate::support::http::with_causes;
+use crate::telemetry::Observer;
+use crate::telemetry::Traces;
 
 #[cfg(feature = "cli")]
 pub(crate) use database::{
@@ -216,8 +219,8 @@ impl Service {
 
     /// What a person needs to settle held messages.
     #[cfg(feature = "cli")]
-    pub(crate) fn by_hand(&self, config: &Config, store: Store) -> Result<ByHand, ServiceError> {
-        Ok(ByHand::new(&self.registry(config)?, config, store))
+    pub(crate) fn ops(&self, config: &Config, store: Store) -> Result<Operations, ServiceError> {
+        Ok(Operations::new(&self.registry(config)?, config, store))
     }
 
     /// Runs until SIGTERM or SIGINT, then drains. Blocks; call it outside any async runtime.
@@ -228,7 +231,7 @@ impl Service {
         actix::System::new().block_on(async move {
             let running = self.start(config)?;
             tokio::select! {
-                signal = crate::signals::stop_requested() => {
+                signal = crate::support::signals::stop_requested() => {
                     tracing::info!(signal, "stopping");
                     running.drain().await;
                     Ok(())
@@ -308,7 +311,7 @@ async fn begin(plan: Plan, metrics: Arc<Metrics>, window: Window) -> Result<Begu
     let clients = clients
         .map(|queue| Client::new(queue.endpoint.clone(), credentials.clone()))
         .collect::<Result<Vec<_>, _>>()?;
-    let carriers = config.targets.iter().map(|target| Carrier::new(target, &credentials));
+    let carriers = config.targets.iter().map(|target| Transport::new(target, &credentials));
     let carriers = carriers.map(|carrier| carrier.map(Arc::new)).collect::<Result<Vec<_>, _>>()?;
     let event_types = registry.event_types();
     config.database.pool_size =
@@ -334,11 +337,11 @@ async fn begin(plan: Plan, metrics: Arc<Metrics>, window: Window) -> Result<Begu
     let drain_timeout = config.drain_timeout;
     let url = &config.database.url;
     let of_page = || Store::with_patience(url.clone(), 1, PAGE_PATIENCE);
-    let (reading, by_hand) = (of_page(), Arc::new(ByHand::new(&registry, &config, of_page())));
+    let (reading, ops) = (of_page(), Arc::new(Operations::new(&registry, &config, of_page())));
     let actors =
         Actors::start(Parts { config, registry, clients, carriers, observer, on_empty, received });
     let (board, eye) = (actors.board(), actors.eye());
-    window.show(Insight { board, eye, event_types, reading, by_hand });
+    window.show(RuntimeHandles { board, eye, event_types, reading, ops });
     Ok(Begun { actors, sending, drain_timeout })
 }
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::work::take_out;
 use super::{EventType, Message, Mind, Source, Work};
-use crate::store::{HoldReason, SUSPECT_DELIVERIES};
+use crate::outcome::{HoldReason, SUSPECT_DELIVERIES};
 
 /// A row that was taken this often without anybody seeing what became of it is left to a person.
 const MAX_DELIVERIES: u32 = 9;

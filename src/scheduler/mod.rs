@@ -1,7 +1,7 @@
 //! The Router's mind: it owns everything that waits in memory and decides what becomes of it.
 //!
 //! It has no I/O, no clock, no lock and no channel. Whoever drives it calls [`Mind::handle`] with
-//! what happened, then [`Mind::next`] until there is nothing to do, and that every [`BEAT`] at least.
+//! what happened, then [`Mind::next`] until there is nothing to do, and that every [`TICK`] at least.
 //!
 //! A message is in one of four places: at its queue, here, applied, or parked in a table. Here it
 //! waits for its event type's next batch, and leaves by a verdict. (*Parked* here is what everybody else calls *held*: the
@@ -25,7 +25,7 @@ mod work;
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::time::{Duration, Instant};
 
-use crate::apply::Verdict;
+use crate::outcome::Verdict;
 use database::Database;
 pub use database::LOOK_TIME_LIMIT;
 pub use face::*;
@@ -36,7 +36,7 @@ pub use status::{Status, TypeStatus, Unready};
 use work::{Group, Pace, Work};
 
 /// So often it is looked for what time brings. All pauses are kept to this precision.
-pub const BEAT: Duration = Duration::from_millis(50);
+pub const TICK: Duration = Duration::from_millis(50);
 /// Who comes so late was asleep: the process or its machine stood still.
 const LONGEST_BEAT: Duration = Duration::from_secs(2);
 /// A transaction of several events ends after this part of the longest visibility time-out of a queue.
@@ -169,7 +169,7 @@ impl<B: Clone> Mind<B> {
             self.was_asleep(late);
         }
         if self.now >= self.next_beat {
-            self.next_beat = self.now + BEAT;
+            self.next_beat = self.now + TICK;
             self.see_what_time_brings();
         }
         self.delete()

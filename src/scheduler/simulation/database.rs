@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use super::{Event, Letter, MESSAGE_BYTES, letter};
-use crate::actors::mind::{Source, Table};
-use crate::store::{HoldReason, NextTry, SUSPECT_DELIVERIES};
+use crate::outcome::{HoldReason, NextTry, SUSPECT_DELIVERIES};
+use crate::scheduler::{Source, Table};
 
 /// What an event costs in a transaction.
 const EVENT_COST: Duration = Duration::from_micros(20);

@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
 use super::face::{Message, Source};
-use crate::store::{HoldReason, NextTry, SUSPECT_DELIVERIES};
+use crate::outcome::{HoldReason, NextTry, SUSPECT_DELIVERIES};
 
 /// Messages in one set at most.
 const MAX_SET: usize = 256;

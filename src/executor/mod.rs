@@ -1,6 +1,6 @@
 //! One batch of events through the database: claim, compare, apply, commit.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -8,20 +8,24 @@ use std::time::{Duration, Instant};
 
 use chrono::NaiveDateTime;
 
-use crate::applier::{AnyApplier, Cause, Error, RawEvent};
+use crate::applier::{AnyApplier, Cause, Error, RawEvent, Registry};
+use crate::config::Config;
 use crate::event::{Digest, Event, EventTimeSource, Malformed, Payload, hex};
-use crate::failpoint::{FailPoint, reach};
-use crate::outbox::{Emissions, Letters, Outlet};
+use crate::outbox::{Emissions, Letters, OutboxWriter};
+use crate::outcome::HoldReason;
+pub use crate::outcome::Verdict;
 use crate::store::{
     Abort, Aborted, Action, Claim, DatabaseError, DatedClaim, DbConnection, Decision, ErrorClass,
-    EventKey, Failure, ForgettingRules, Frame, HASH_BYTES, Hash, HeldDecision, HeldMessage,
-    HoldReason, KnownClaim, Locked, NewClaim, NotCommitted, Person, Store, TransactionError,
-    agree_on_rules, claim, decide, decisions, deeds_with, event_type_number, forget_claim,
-    keep_payloads, lock, lock_event_type, outgoing_by_key, release, still_open, write_down,
+    EventKey, Failure, Frame, HASH_BYTES, Hash, HeldDecision, HeldMessage, KnownClaim, Locked,
+    NewClaim, NotCommitted, Operator, RetentionPolicy, Store, TransactionError, agree_on_rules,
+    claim, decide, decisions, deeds_with, event_type_number, forget_claim, keep_payloads, lock,
+    lock_event_type, outgoing_by_key, record_audit, release, still_open,
 };
+use crate::support::failpoint::{FailPoint, reach};
+use crate::support::panic_text;
 
 /// How events of one type are applied.
-pub struct Application {
+pub struct BatchExecutor {
     /// The event type.
     pub event_type: String,
     /// What is done with an event.
@@ -33,14 +37,14 @@ pub struct Application {
     /// Whether payloads are kept beside the claims, so that a conflicting one can be compared.
     pub keeps_payloads: bool,
     /// Where what the events send goes.
-    pub outlet: Outlet,
+    pub outlet: OutboxWriter,
     /// Whether the last batch had events that were applied before, so that the next one may, too.
     had_known: AtomicBool,
     /// As the database had them last; each commit makes sure that they are still in force.
-    rules: Mutex<Option<ForgettingRules>>,
+    rules: Mutex<Option<RetentionPolicy>>,
 }
 
-impl Application {
+impl BatchExecutor {
     /// Of the applier for an event type.
     pub fn new(
         consumer: &str,
@@ -54,14 +58,14 @@ impl Application {
             consumer: consumer.to_owned(),
             store,
             keeps_payloads: false,
-            outlet: Outlet::to_table(&[]),
+            outlet: OutboxWriter::to_table(&[]),
             had_known: AtomicBool::new(false),
             rules: Mutex::new(None),
         }
     }
 
     /// Reads them in a transaction of their own, once at a time.
-    fn rules(&self) -> Result<ForgettingRules, TransactionError> {
+    fn rules(&self) -> Result<RetentionPolicy, TransactionError> {
         let mut cached = self.rules.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(rules) = &*cached {
             return Ok(rules.clone());
@@ -104,7 +108,7 @@ pub const WAITS_TO_BE_SENT: &str = "messages of it to others wait to be sent (`h
 #[derive(Clone, Copy)]
 pub struct Again<'a> {
     /// He, and why.
-    pub person: Person<'a>,
+    pub person: Operator<'a>,
     /// How often it had been applied again when he looked, if he did.
     pub seen: Option<usize>,
 }
@@ -126,30 +130,7 @@ pub struct Correction<'a> {
     /// It.
     pub payload: &'a Payload,
     /// Whose it is.
-    pub person: Person<'a>,
-}
-
-/// How one event of a batch ended.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Verdict {
-    /// Committed now.
-    Applied,
-    /// Committed before, with the same payload.
-    Duplicate,
-    /// No waiting mends it, or nobody can know whether it took effect: it is to be held for a person, for this reason.
-    Held(HoldReason),
-    /// Its own statements failed, whoever was with it; they may succeed another time.
-    Failed,
-    /// Rolled back, with others or alone, and may succeed another time.
-    Later,
-    /// As [`Self::Later`], because another transaction had locked what it wanted.
-    Contended,
-    /// As [`Self::Later`]; besides, its claim may have been committed without its effect.
-    Doubtful,
-    /// The connection ended in its transaction, by the event's doing or not. It may have been committed.
-    Lost,
-    /// Rolled back or never begun: the database cannot be used.
-    Down,
+    pub person: Operator<'a>,
 }
 
 /// A verdict, and a sentence where something is wrong.
@@ -159,7 +140,7 @@ pub type Reasoned = (Verdict, String);
 /// event. Events that are found to be to blame for a failure are taken out, and the others go on without them.
 /// If a batch fails and nobody knows which event is to blame, each has the verdict [`Verdict::Later`]. Blocks.
 pub fn apply_batch(
-    application: &Application,
+    executor: &BatchExecutor,
     batch: &[Candidate<'_>],
     time_limit: Duration,
 ) -> Vec<Reasoned> {
@@ -172,7 +153,7 @@ pub fn apply_batch(
         }
         let candidates: Vec<Candidate<'_>> = open.iter().map(|at| batch[*at]).collect();
         let is_alone = candidates.len() == 1;
-        let found: Vec<Option<Reasoned>> = match try_batch(application, &candidates, time_limit) {
+        let found: Vec<Option<Reasoned>> = match try_batch(executor, &candidates, time_limit) {
             Ok(found) => found.into_iter().map(Some).collect(),
             Err(Refusal::OfSome(blamed)) => {
                 let rest = blamed.of_the_others(Instant::now() > end);
@@ -277,22 +258,22 @@ impl Blamed<'_> {
 
 /// A panic unwinds through the session's guard, so the pool discards it.
 fn try_batch<'a>(
-    application: &Application,
+    executor: &BatchExecutor,
     batch: &[Candidate<'a>],
     time_limit: Duration,
 ) -> Result<Vec<Reasoned>, Refusal<'a>> {
-    let firsts = Keyed::all(application, batch);
+    let firsts = Keyed::all(executor, batch);
     let mut frame = Frame::new(time_limit);
     frame.claims = firsts.iter().map(|keyed| keyed.key).collect();
     frame.number = rand::random();
-    frame.expects_known = application.had_known.load(Ordering::Relaxed);
-    let rules = application.rules().map_err(|error| match error {
+    frame.expects_known = executor.had_known.load(Ordering::Relaxed);
+    let rules = executor.rules().map_err(|error| match error {
         TransactionError::Store(error) => (Verdict::Down, error.to_string()),
         TransactionError::Database(error) => failure(&error),
     })?;
-    let transaction = Transaction { application, rules };
+    let transaction = Transaction { executor, rules };
     let attempt = AssertUnwindSafe(|| {
-        application
+        executor
             .store
             .transact_framed(frame, |tx, frame| transaction.work(tx, frame, batch, &firsts))
     });
@@ -301,14 +282,14 @@ fn try_batch<'a>(
             (Verdict::Later, "the answer to the commit was lost, for a drill".to_owned())
         }
         Ok(Ok(Ok((verdicts, letters)))) => {
-            application.outlet.committed(letters);
+            executor.outlet.committed(letters);
             return Ok(verdicts);
         }
         Ok(Ok(Err(Aborted::Refused(refusal)))) => return Err(refusal),
         Ok(Ok(Err(Aborted::Database(error))))
-            if NotCommitted::RulesChanged.is_in(&error.error) && application.has_new_rules() =>
+            if NotCommitted::RulesChanged.is_in(&error.error) && executor.has_new_rules() =>
         {
-            return try_batch(application, batch, time_limit);
+            return try_batch(executor, batch, time_limit);
         }
         Ok(Ok(Err(Aborted::Database(error)))) => failure(&error),
         Ok(Err(error)) => (Verdict::Down, error.to_string()),
@@ -335,10 +316,21 @@ fn verdict(class: ErrorClass) -> Verdict {
     }
 }
 
-/// What a panic said.
-pub fn panic_text(panic: &(dyn std::any::Any + Send)) -> &str {
-    let text = panic.downcast_ref::<&str>().copied();
-    text.or_else(|| panic.downcast_ref::<String>().map(String::as_str)).unwrap_or("no reason given")
+/// How the events of each registered type are applied.
+pub fn executors(
+    config: &Config,
+    store: &Store,
+    registry: &Registry,
+    outlet: &OutboxWriter,
+) -> BTreeMap<String, Arc<BatchExecutor>> {
+    let executor = |(event_type, applier): (&str, &Arc<_>)| {
+        let (applier, store) = (Arc::clone(applier), store.clone());
+        let mut executor = BatchExecutor::new(&config.consumer, event_type, applier, store);
+        executor.keeps_payloads = config.payloads.keep.iter().any(|kept| kept == event_type);
+        executor.outlet = outlet.clone();
+        (event_type.to_owned(), Arc::new(executor))
+    };
+    registry.iter().map(executor).collect()
 }
 
 /// The first candidate of each event id, with its key.
@@ -348,11 +340,11 @@ struct Keyed<'a> {
 }
 
 impl<'a> Keyed<'a> {
-    fn all(application: &Application, batch: &[Candidate<'a>]) -> Vec<Self> {
+    fn all(executor: &BatchExecutor, batch: &[Candidate<'a>]) -> Vec<Self> {
         let mut seen = HashSet::with_capacity(batch.len());
         let is_first = |candidate: &&Candidate<'a>| seen.insert(candidate.event.id.as_str());
         let keyed = |candidate: &Candidate<'a>| Self {
-            key: candidate.key(&application.consumer),
+            key: candidate.key(&executor.consumer),
             candidate: *candidate,
         };
         batch.iter().filter(is_first).map(keyed).collect()
@@ -361,8 +353,8 @@ impl<'a> Keyed<'a> {
 
 /// A batch's transaction.
 struct Transaction<'a> {
-    application: &'a Application,
-    rules: ForgettingRules,
+    executor: &'a BatchExecutor,
+    rules: RetentionPolicy,
 }
 
 impl Transaction<'_> {
@@ -399,20 +391,20 @@ impl Transaction<'_> {
                 Claim::Vanished => return Err(NotCommitted::RulesChanged.into_error().into()),
             }
         }
-        self.application.had_known.store(!known.is_empty(), Ordering::Relaxed);
+        self.executor.had_known.store(!known.is_empty(), Ordering::Relaxed);
         conclude(frame, &self.rules, &fresh)?;
         let letters = self.apply(tx, &fresh)?;
         let mut verdicts = self.verdicts(batch, known, source);
         for (candidate, (verdict, _)) in batch.iter().zip(&mut verdicts) {
             if *verdict == Verdict::Held(HoldReason::Conflict)
                 && candidate.again.is_none()
-                && was_decided(tx, &self.application.consumer, candidate)?
+                && was_decided(tx, &self.executor.consumer, candidate)?
             {
                 *verdict = Verdict::Duplicate;
             }
         }
         let locked = leave_changed(tx, batch)?;
-        release_held(tx, &self.application.consumer, batch, &verdicts, &locked)?;
+        release_held(tx, &self.executor.consumer, batch, &verdicts, &locked)?;
         for (candidate, (verdict, _)) in batch.iter().zip(&verdicts) {
             if let (Some(again), Verdict::Applied) = (candidate.again, verdict) {
                 self.write_again(tx, candidate.event, again)?;
@@ -429,14 +421,14 @@ impl Transaction<'_> {
         event: &Event,
         Again { person, seen }: Again<'_>,
     ) -> Result<(), Abort<Refusal<'a>>> {
-        let Application { consumer, event_type, .. } = self.application;
+        let BatchExecutor { consumer, event_type, .. } = self.executor;
         lock_event_type(tx, consumer, event_type)?;
         let before = deeds_with(tx, consumer, Action::AppliedAgain, &event.id)?.len();
         if seen.is_some_and(|seen| seen != before) {
             let reason = "it was applied again since you looked; look at it again".to_owned();
             return Err(refuse((Verdict::Later, reason)));
         }
-        Ok(write_down(tx, consumer, person, Action::AppliedAgain, &event.id)?)
+        Ok(record_audit(tx, consumer, person, Action::AppliedAgain, &event.id)?)
     }
 
     fn claims<'a>(
@@ -444,7 +436,7 @@ impl Transaction<'_> {
         firsts: &[Keyed<'a>],
         source: Option<EventTimeSource>,
     ) -> Result<Vec<NewClaim<'a>>, Abort<Refusal<'a>>> {
-        let Application { consumer, event_type, .. } = self.application;
+        let BatchExecutor { consumer, event_type, .. } = self.executor;
         let event_type = event_type_number(consumer, event_type);
         let claim = |Keyed { key, candidate, .. }: &Keyed<'a>| {
             let event = candidate.event;
@@ -472,12 +464,12 @@ impl Transaction<'_> {
         let emissions = Emissions::default();
         let events: Vec<RawEvent<'_>> =
             fresh.iter().map(|(keyed, _)| keyed.candidate.context(&emissions)).collect();
-        if self.application.keeps_payloads {
+        if self.executor.keeps_payloads {
             let keys = fresh.iter().map(|(keyed, _)| keyed.key);
             keep_payloads(tx, keys.zip(events.iter().map(|event| event.payload.as_str())))?;
         }
         let of = |event: usize| fresh[event].0.candidate.event;
-        let applied = match self.application.applier.apply(tx, &events) {
+        let applied = match self.executor.applier.apply(tx, &events) {
             Err(Error { cause: Cause::Database(error), .. }) => return Err(error.into()),
             applied => applied,
         };
@@ -519,7 +511,7 @@ impl Transaction<'_> {
         emissions: &Emissions,
         fresh: &[Fresh<'a, '_>],
     ) -> Result<Letters, Abort<Refusal<'a>>> {
-        let Application { consumer, outlet, .. } = self.application;
+        let BatchExecutor { consumer, outlet, .. } = self.executor;
         let letters =
             outlet.letters(consumer, emissions.take()).map_err(|(event_id, reason)| {
                 let events = fresh.iter().map(|(keyed, _)| keyed.candidate.event);
@@ -551,7 +543,7 @@ impl Transaction<'_> {
     ) -> Vec<Reasoned> {
         let verdict = |candidate: &Candidate<'_>| {
             let event = candidate.event;
-            let key = candidate.key(&self.application.consumer);
+            let key = candidate.key(&self.executor.consumer);
             let time = source.and_then(|source| source.time_of(event).ok());
             let event_time = time.map(|time| time.naive_utc());
             let claim =
@@ -602,7 +594,7 @@ fn blame(event: &Event, verdict: Reasoned) -> Abort<Refusal<'_>> {
     Abort::Refused(Refusal::OfSome(Blamed(vec![(event, verdict)])))
 }
 
-fn time_source<'a>(rules: &ForgettingRules) -> Result<Option<EventTimeSource>, Abort<Refusal<'a>>> {
+fn time_source<'a>(rules: &RetentionPolicy) -> Result<Option<EventTimeSource>, Abort<Refusal<'a>>> {
     let Some(text) = &rules.event_time else { return Ok(None) };
     let unknown = |()| {
         let reason = format!(
@@ -619,7 +611,7 @@ fn time_source<'a>(rules: &ForgettingRules) -> Result<Option<EventTimeSource>, A
 /// the row.
 fn conclude<'a>(
     frame: &mut Frame,
-    rules: &ForgettingRules,
+    rules: &RetentionPolicy,
     fresh: &[Fresh<'a, '_>],
 ) -> Result<(), Abort<Refusal<'a>>> {
     let (mut oldest, mut too_old) = (None, Vec::new());
