@@ -1,4 +1,4 @@
-//! The HTTP client: one method an action, POST and signed.
+//! The HTTP client. Each CMQ action is one method, sent as a signed POST request.
 
 use std::net::SocketAddr;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -7,21 +7,19 @@ use reqwest::header::{CONTENT_TYPE, DATE, HeaderValue};
 use reqwest::{ClientBuilder, Url};
 use serde::Deserialize;
 
-use super::answer::{self, Answer, AnswerError, excerpt};
 use super::protocol::{DEFAULT_PATH, MAX_BATCH_MESSAGES, MAX_MESSAGE_BYTES};
+use super::response::{self, Parsed, ResponseError, excerpt};
 use super::signature::{self, SignatureMethod, Target};
 use super::{
     CmqError, CredentialProvider, Credentials, DeleteFailure, ErrorClass, Message, Parameters,
 };
 use crate::support::http::{Connections, ReadError, loopback, read_at_most, with_causes};
 
-/// Time to establish a connection.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
-/// Time a request may take beyond its long poll, unless somebody has less patience.
+/// Default request timeout, added to the long-poll wait time.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
-/// Largest answer that is read: a full batch of the largest bodies, each byte escaped twofold, and
-/// some room. Longer answers are an error, so that no server can fill the memory.
-const MAX_ANSWER_BYTES: usize = 2 * MAX_BATCH_MESSAGES * MAX_MESSAGE_BYTES + (1 << 20);
+/// Response size limit: a full batch of the largest bodies, doubled for escaping, plus 1 MiB.
+const MAX_RESPONSE_BYTES: usize = 2 * MAX_BATCH_MESSAGES * MAX_MESSAGE_BYTES + (1 << 20);
 
 /// A CMQ endpoint: scheme, host and path.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
@@ -31,39 +29,35 @@ pub struct Endpoint {
     host: String,
 }
 
-/// An endpoint's URL cannot be used.
 #[derive(Debug, thiserror::Error)]
-#[error("{url:?} is not an endpoint: {reason}; write for example http://127.0.0.1:19324")]
+#[error("{url:?} is not a valid endpoint: {reason}; example: http://127.0.0.1:19324")]
 pub struct EndpointError {
     url: String,
     reason: String,
 }
 
 impl Endpoint {
-    /// Reads an `http://` or `https://` URL. Without a path of its own it gets `/v2/index.php`.
-    ///
-    /// # Errors
-    /// Not a URL, another scheme, or user, query or fragment in it.
+    /// Parses an `http://` or `https://` URL. The default path is `/v2/index.php`.
     pub fn parse(text: &str) -> Result<Self, EndpointError> {
         let refuse = |reason: &str| EndpointError { url: text.into(), reason: reason.into() };
         let mut url = Url::parse(text).map_err(|error| refuse(&error.to_string()))?;
         if !matches!(url.scheme(), "http" | "https") {
-            return Err(refuse("its scheme must be http or https"));
+            return Err(refuse("the scheme must be http or https"));
         }
         if !url.username().is_empty() || url.password().is_some() {
             return Err(EndpointError {
                 url: "…".into(),
-                reason: "it must not carry a user or password".into(),
+                reason: "the URL must not contain a user or password".into(),
             });
         }
         if url.query().is_some() || url.fragment().is_some() {
-            return Err(refuse("it must not carry a query or fragment"));
+            return Err(refuse("the URL must not contain a query or fragment"));
         }
-        let host = url.host_str().ok_or_else(|| refuse("it names no host"))?;
+        let host = url.host_str().ok_or_else(|| refuse("the URL has no host"))?;
         if let Some(region) = region_of_retired(host) {
             return Err(refuse(&format!(
-                "such hosts are of the CMQ that was retired; today's is \
-                 https://cmq-{region}.public.tencenttdmq.com, or, within Tencent's network, \
+                "this host belongs to the retired CMQ service; use \
+                 https://cmq-{region}.public.tencenttdmq.com or, inside Tencent Cloud, \
                  http://{region}.mqadapter.cmq.tencentyun.com"
             )));
         }
@@ -77,7 +71,7 @@ impl Endpoint {
         Ok(Self { url, host })
     }
 
-    /// Its address, if it is one of this machine's own.
+    /// The socket address, if the endpoint is on the loopback interface.
     pub fn loopback(&self) -> Option<SocketAddr> {
         loopback(&self.url)
     }
@@ -87,7 +81,7 @@ impl Endpoint {
     }
 }
 
-/// `gz` of `cmq-queue-gz.api.qcloud.com`.
+/// Extracts `gz` from `cmq-queue-gz.api.qcloud.com`.
 fn region_of_retired(host: &str) -> Option<&str> {
     let name = host.strip_suffix(".api.qcloud.com").or(host.strip_suffix(".api.tencentyun.com"))?;
     name.strip_prefix("cmq-queue-").or(name.strip_prefix("cmq-topic-"))
@@ -112,17 +106,12 @@ impl std::fmt::Display for Endpoint {
 pub struct Client {
     connections: Connections,
     endpoint: Endpoint,
-    /// Whose requests these are.
     credentials: CredentialProvider,
-    /// Time a request may take beyond its long poll.
     timeout: Duration,
 }
 
 impl Client {
-    /// A client of `endpoint`.
-    ///
-    /// # Errors
-    /// The TLS library could not be initialised.
+    /// Fails if the TLS library cannot be initialized.
     pub fn new(endpoint: Endpoint, credentials: CredentialProvider) -> Result<Self, CmqError> {
         let settings = |builder: ClientBuilder| builder.connect_timeout(CONNECT_TIMEOUT);
         let connections =
@@ -134,18 +123,17 @@ impl Client {
         Ok(Self { connections, endpoint, credentials, timeout: REQUEST_TIMEOUT })
     }
 
-    /// The same client, whose requests may take so long, beyond their long poll.
+    /// Sets the request timeout, which is added to the long-poll wait time.
     pub fn with_timeout(self, timeout: Duration) -> Self {
         Self { timeout, ..self }
     }
 
-    /// How long its requests may take.
     pub fn timeout(&self) -> Duration {
         self.timeout
     }
 
-    /// The same client with connections of its own: a connection is driven by the thread that made it,
-    /// and hangs when that thread does.
+    /// Clones the client with a separate connection pool. A connection is driven by the thread that
+    /// opened it, so a shared connection would hang if that thread blocked.
     pub fn with_own_connections(&self) -> Self {
         Self { connections: self.connections.anew(), ..self.clone() }
     }
@@ -160,7 +148,7 @@ impl Client {
         let mut parameters = queue_parameters(queue);
         parameters.push("msgBody", body);
         parameters.push("delaySeconds", delay_seconds.to_string());
-        self.call("SendMessage", parameters, 0, answer::sent).await
+        self.call("SendMessage", parameters, 0, response::sent).await
     }
 
     /// BatchSendMessage, 16 bodies at most: returns the message ids in the bodies' order.
@@ -173,10 +161,10 @@ impl Client {
         let mut parameters = queue_parameters(queue);
         parameters.push_array("msgBody", bodies);
         parameters.push("delaySeconds", delay_seconds.to_string());
-        self.call("BatchSendMessage", parameters, 0, answer::sent_list).await
+        self.call("BatchSendMessage", parameters, 0, response::sent_list).await
     }
 
-    /// ReceiveMessage: `None` when nothing came within `polling_wait_seconds` (0 to 30).
+    /// ReceiveMessage: `None` if no message arrives within `polling_wait_seconds` (0 to 30).
     pub async fn receive_message(
         &self,
         queue: &str,
@@ -184,13 +172,13 @@ impl Client {
     ) -> Result<Option<Message>, CmqError> {
         let mut parameters = queue_parameters(queue);
         parameters.push("pollingWaitSeconds", polling_wait_seconds.to_string());
-        let read = answer::received;
+        let read = response::received;
         let (message, at) =
             self.call_dated("ReceiveMessage", parameters, polling_wait_seconds, read).await?;
         Ok(message.map(|message| Message { received_at: at, ..message }))
     }
 
-    /// BatchReceiveMessage: up to `limit` (1 to 16) messages; none when nothing came within
+    /// BatchReceiveMessage: up to `limit` (1 to 16) messages, or none if none arrives within
     /// `polling_wait_seconds` (0 to 30).
     pub async fn batch_receive_message(
         &self,
@@ -201,18 +189,17 @@ impl Client {
         let mut parameters = queue_parameters(queue);
         parameters.push("numOfMsg", limit.to_string());
         parameters.push("pollingWaitSeconds", polling_wait_seconds.to_string());
-        let read = answer::received_list;
+        let read = response::received_list;
         let (mut messages, at) =
             self.call_dated("BatchReceiveMessage", parameters, polling_wait_seconds, read).await?;
         messages.iter_mut().for_each(|message| message.received_at = at);
         Ok(messages)
     }
 
-    /// DeleteMessage.
     pub async fn delete_message(&self, queue: &str, receipt_handle: &str) -> Result<(), CmqError> {
         let mut parameters = queue_parameters(queue);
         parameters.push("receiptHandle", receipt_handle);
-        self.call("DeleteMessage", parameters, 0, answer::done).await
+        self.call("DeleteMessage", parameters, 0, response::done).await
     }
 
     /// BatchDeleteMessage, 16 handles at most: returns the handles that could not be deleted, each
@@ -224,7 +211,7 @@ impl Client {
     ) -> Result<Vec<DeleteFailure>, CmqError> {
         let mut parameters = queue_parameters(queue);
         parameters.push_array("receiptHandle", receipt_handles.iter().copied());
-        self.call("BatchDeleteMessage", parameters, 0, answer::deleted_list).await
+        self.call("BatchDeleteMessage", parameters, 0, response::deleted_list).await
     }
 
     /// BatchPublishMessage, 16 bodies at most: returns the message ids in the bodies' order.
@@ -236,20 +223,20 @@ impl Client {
         let mut parameters = Parameters::default();
         parameters.push("topicName", topic);
         parameters.push_array("msgBody", bodies);
-        self.call("BatchPublishMessage", parameters, 0, answer::sent_list).await
+        self.call("BatchPublishMessage", parameters, 0, response::sent_list).await
     }
 
-    /// QueryQueueRoute: the addresses that serve the queue. Neither receives nor changes anything, so
-    /// it also tells whether queue and credentials are right.
+    /// QueryQueueRoute: the addresses that serve the queue. Has no side effects, so it is also used
+    /// to check the queue name and the credentials.
     pub async fn query_queue_route(&self, queue: &str) -> Result<Vec<String>, CmqError> {
-        self.call("QueryQueueRoute", queue_parameters(queue), 0, answer::route).await
+        self.call("QueryQueueRoute", queue_parameters(queue), 0, response::route).await
     }
 
-    /// QueryTopicRoute: as [`Self::query_queue_route`], of a topic.
+    /// QueryTopicRoute: like [`Self::query_queue_route`], for a topic.
     pub async fn query_topic_route(&self, topic: &str) -> Result<Vec<String>, CmqError> {
         let mut parameters = Parameters::default();
         parameters.push("topicName", topic);
-        self.call("QueryTopicRoute", parameters, 0, answer::route).await
+        self.call("QueryTopicRoute", parameters, 0, response::route).await
     }
 
     async fn call<T>(
@@ -257,32 +244,32 @@ impl Client {
         action: &'static str,
         parameters: Parameters,
         polling_wait_seconds: u32,
-        read: impl FnOnce(&[u8]) -> Answer<T>,
+        read: impl FnOnce(&[u8]) -> Parsed<T>,
     ) -> Result<T, CmqError> {
         Ok(self.call_dated(action, parameters, polling_wait_seconds, read).await?.0)
     }
 
-    /// Signs and sends, and reads the answer, and when it was given by the queue's clock, in Unix seconds.
-    /// Credentials that are refused are reported to their provider.
+    /// Sends a signed request. Returns the result and the server's time in Unix seconds.
+    /// Reports refused credentials to the provider, which then reloads them.
     async fn call_dated<T>(
         &self,
         action: &'static str,
         parameters: Parameters,
         polling_wait_seconds: u32,
-        read: impl FnOnce(&[u8]) -> Answer<T>,
+        read: impl FnOnce(&[u8]) -> Parsed<T>,
     ) -> Result<(T, i64), CmqError> {
         let credentials = self.credentials.get().await;
         let body = self.exchange(action, parameters, polling_wait_seconds, &credentials).await;
-        let answer = body.and_then(|(body, at)| {
-            let answer = read(&body).map_err(|error| match error {
-                AnswerError::Foreign(reason) => self.bad_answer(action, reason),
-                AnswerError::Refused { code, message, request_id } => {
+        let result = body.and_then(|(body, at)| {
+            let result = read(&body).map_err(|error| match error {
+                ResponseError::Invalid(reason) => self.invalid_response(action, reason),
+                ResponseError::Refused { code, message, request_id } => {
                     CmqError::Api { action, code, message, request_id }
                 }
             });
-            Ok((answer?, at))
+            Ok((result?, at))
         });
-        answer.inspect_err(|error| {
+        result.inspect_err(|error| {
             if matches!(error.class(), ErrorClass::Authentication | ErrorClass::NotPermitted) {
                 self.credentials.refused(&credentials);
             }
@@ -310,8 +297,8 @@ impl Client {
         let status = response.status().as_u16();
         let date = response.headers().get(DATE).and_then(|date| seconds(date.to_str().ok()?));
         let body =
-            read_at_most(&mut response, MAX_ANSWER_BYTES).await.map_err(|error| match error {
-                ReadError::TooLong(_) => self.bad_answer(action, error.to_string()),
+            read_at_most(&mut response, MAX_RESPONSE_BYTES).await.map_err(|error| match error {
+                ReadError::TooLong(_) => self.invalid_response(action, error.to_string()),
                 ReadError::Transport(error) => self.transport(action, &error),
             })?;
         if status != 200 {
@@ -345,7 +332,7 @@ impl Client {
         signed
     }
 
-    fn bad_answer(&self, action: &'static str, reason: String) -> CmqError {
+    fn invalid_response(&self, action: &'static str, reason: String) -> CmqError {
         CmqError::BadAnswer { action, endpoint: self.endpoint.to_string(), reason }
     }
 
@@ -355,7 +342,7 @@ impl Client {
     }
 }
 
-/// From an HTTP date to Unix seconds.
+/// Converts an HTTP date to Unix seconds.
 fn seconds(date: &str) -> Option<i64> {
     Some(chrono::DateTime::parse_from_rfc2822(date).ok()?.timestamp())
 }
@@ -383,7 +370,7 @@ mod tests {
     }
 
     #[test]
-    fn a_host_of_the_retired_cmq_is_refused_with_todays() {
+    fn a_retired_host_is_refused_with_its_replacement() {
         for text in
             ["https://cmq-queue-gz.api.qcloud.com", "http://cmq-topic-gz.api.tencentyun.com/"]
         {

@@ -2,11 +2,8 @@
 
 use secrecy::{ExposeSecret, SecretString};
 
-/// Environment variable of the secret id.
 pub const SECRET_ID_VARIABLE: &str = "TENCENTCLOUD_SECRET_ID";
-/// Environment variable of the secret key.
 pub const SECRET_KEY_VARIABLE: &str = "TENCENTCLOUD_SECRET_KEY";
-/// Environment variable of a temporary credential's token.
 pub const TOKEN_VARIABLE: &str = "TENCENTCLOUD_TOKEN";
 
 /// A secret id with its key and, for temporary credentials, a token. `Debug` shows neither key nor
@@ -19,11 +16,11 @@ pub struct Credentials {
     token: Option<SecretString>,
 }
 
-/// A credential is missing.
 #[derive(Debug, thiserror::Error)]
 #[error(
-    "the environment variable {missing} is not set; set {SECRET_ID_VARIABLE} and {SECRET_KEY_VARIABLE} (and \
-     {TOKEN_VARIABLE} for temporary credentials), or write [credentials] into the configuration"
+    "the environment variable {missing} is not set; set {SECRET_ID_VARIABLE} and \
+     {SECRET_KEY_VARIABLE} (and {TOKEN_VARIABLE} for temporary credentials), or add a \
+     [credentials] section to the configuration"
 )]
 pub struct CredentialsError {
     missing: &'static str,
@@ -38,17 +35,13 @@ impl PartialEq for Credentials {
 }
 
 impl Credentials {
-    /// Credentials from their parts; an empty token is none.
+    /// An empty token is treated as absent.
     pub fn new(secret_id: String, secret_key: SecretString, token: Option<SecretString>) -> Self {
         let token = token.filter(|token| !token.expose_secret().is_empty());
         Self { secret_id, secret_key, token }
     }
 
-    /// Those of the environment variables [`SECRET_ID_VARIABLE`], [`SECRET_KEY_VARIABLE`] and
-    /// [`TOKEN_VARIABLE`].
-    ///
-    /// # Errors
-    /// The secret id or the key is missing.
+    /// Reads the `TENCENTCLOUD_*` environment variables. The token is optional.
     pub fn from_environment() -> Result<Self, CredentialsError> {
         let variable = |name| {
             let value = std::env::var(name).ok()?.trim().to_owned();

@@ -1,4 +1,4 @@
-//! What a request can fail with, and what to do about it.
+//! CMQ request errors and their classification.
 
 use std::time::Duration;
 
@@ -7,38 +7,21 @@ use ErrorClass::*;
 /// A failed CMQ request.
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum CmqError {
-    /// No usable HTTP answer: refused, reset, timed out, name not resolved.
+    /// No HTTP response: connection refused or reset, timeout, or DNS failure.
     #[error("{action} to {endpoint} failed: {reason}")]
-    Transport {
-        /// The CMQ action.
-        action: &'static str,
-        /// The endpoint's URL.
-        endpoint: String,
-        /// The transport's own words, causes included.
-        reason: String,
-    },
+    Transport { action: &'static str, endpoint: String, reason: String },
     /// An HTTP status other than 200, from a gateway or the service.
-    #[error("{action} to {endpoint} answered HTTP {status}: {excerpt}")]
+    #[error("{action} to {endpoint} returned HTTP {status}: {excerpt}")]
     Http {
-        /// The CMQ action.
         action: &'static str,
-        /// The endpoint's URL.
         endpoint: String,
-        /// The HTTP status code.
         status: u16,
         /// The first bytes of the body.
         excerpt: String,
     },
-    /// HTTP 200, but no CMQ answer: HTML, cut-off JSON, a field missing, too large.
-    #[error("{action} to {endpoint} gave an answer that is not CMQ's: {reason}")]
-    BadAnswer {
-        /// The CMQ action.
-        action: &'static str,
-        /// The endpoint's URL.
-        endpoint: String,
-        /// What is wrong with it.
-        reason: String,
-    },
+    /// HTTP 200 with an invalid body: HTML, truncated JSON, a missing field, or too large.
+    #[error("{action} to {endpoint} returned an invalid CMQ response: {reason}")]
+    BadAnswer { action: &'static str, endpoint: String, reason: String },
     /// CMQ refused the request.
     #[error(
         "{action} was refused with code {code}: {message}{}{}",
@@ -46,13 +29,10 @@ pub enum CmqError {
         ErrorClass::of(*code, message).remedy()
     )]
     Api {
-        /// The CMQ action.
         action: &'static str,
-        /// The answer's `code`.
         code: i64,
-        /// The answer's `message`.
         message: String,
-        /// The answer's `requestId`, for Tencent Cloud's support.
+        /// The id to quote to Tencent Cloud support.
         request_id: String,
     },
 }
@@ -60,35 +40,35 @@ pub enum CmqError {
 /// What a caller should do about a failed request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ErrorClass {
-    /// Trouble in between or on the server: retry with back-off.
+    /// A network or server failure: retry with backoff.
     Transient,
-    /// A limit of the queue's was reached: back off, then retry.
+    /// A queue limit was reached: retry with backoff.
     Throttled,
-    /// Too many messages are unacknowledged or delayed: the queue gives no more until some are not.
+    /// The queue delivers nothing until fewer messages are unacknowledged or delayed.
     TooManyUnacked,
-    /// The credentials were refused.
     Authentication,
-    /// The credentials may not do that.
+    /// The credentials lack a permission.
     NotPermitted,
-    /// The account has to be paid.
+    /// The account has an unpaid bill.
     Overdue,
-    /// The queue does not exist.
     NoSuchQueue,
-    /// The receipt handle is dead: its message comes again.
+    /// The receipt handle has expired, so the message will be redelivered.
     HandleExpired,
-    /// The request or one of its messages is larger than the queue takes.
+    /// The request or one of its messages exceeds the queue's size limit.
     TooLarge,
-    /// No subscription of the topic takes the message, so nothing was kept.
+    /// No subscription matches the message, so the topic did not store it.
     NoSubscriber,
-    /// A parameter is wrong: configuration or a bug.
+    /// An invalid parameter, caused by the configuration or by a bug.
     Permanent,
 }
 
-/// The codes of an answer and, in brackets within its text, of the module that refused: products 1111 and 1496,
-/// "error codes", and the common ones of API 2.0 (product 213). Whichever is named first in this table counts, for the outer code may be the general 4000.
+/// Response codes, and the module codes that appear in parentheses in the message. The first
+/// matching row wins, because the response code may be the generic 4000.
+///
+/// Source: the "error codes" pages of Tencent Cloud products 1111, 1496 and 213.
 const CODES: &[(&[i64], ErrorClass)] = &[
     (&[10260, 10470, 4430], HandleExpired),
-    // The last two: the endpoint is none of CMQ's.
+    // 10280 and 10430 mean that the endpoint is not a CMQ endpoint.
     (&[10100, 10600, 4440, 10280, 10430], NoSuchQueue),
     (&[10250, 10460, 10240, 4420, 4480, 4410], Throttled),
     (&[10690, 6070], TooManyUnacked),
@@ -106,7 +86,7 @@ pub fn known_codes() -> impl Iterator<Item = i64> {
 }
 
 impl ErrorClass {
-    /// What to do about a refusal, by its code and the codes that its text begins with.
+    /// Classifies an API error by its code and the module codes in its message.
     pub fn of(code: i64, message: &str) -> Self {
         let in_brackets = message.split(['(', ')']).filter_map(|part| part.trim().parse().ok());
         let found: Vec<i64> = in_brackets.chain([code]).collect();
@@ -118,12 +98,12 @@ impl ErrorClass {
         }
     }
 
-    /// Whether the same request may succeed later without anybody's doing.
+    /// Whether a retry can succeed without operator action.
     pub fn is_retryable(self) -> bool {
         matches!(self, Transient | Throttled | TooManyUnacked)
     }
 
-    /// The shortest sensible pause before trying again.
+    /// The minimum delay before a retry.
     pub fn min_pause(self) -> Duration {
         match self {
             Transient => Duration::from_millis(100),
@@ -133,29 +113,28 @@ impl ErrorClass {
         }
     }
 
-    /// What a person can do, as the end of a sentence; nothing where that is known from the text.
+    /// Advice to append to the error message. Empty if CMQ's own message is sufficient.
     fn remedy(self) -> &'static str {
         match self {
             TooManyUnacked => {
-                "; it gives more when some of its messages are deleted or visible again: look for a consumer that \
-                 receives and does not delete, or for many delayed messages"
+                "; the queue has too many unacknowledged or delayed messages: check for a consumer \
+                 that receives messages without deleting them"
             }
             Authentication => {
-                "; look at the secret id (it begins with AKID), the key, and this machine's clock"
+                "; check the secret id (it begins with AKID), the secret key and the system clock"
             }
             NotPermitted => {
-                "; give the credentials' user the right to this queue in CAM, and look at the queue's project"
+                "; grant the user access to this queue in CAM, and check the queue's project"
             }
-            NoSubscriber => "; subscribe a queue to the topic that takes messages without tags",
+            NoSubscriber => "; add a subscription without a tag filter to the topic",
             Overdue => "; the Tencent Cloud account is overdue",
-            NoSuchQueue => "; look at the queue's name, and whether the endpoint is of its region",
+            NoSuchQueue => "; check the queue name and the endpoint's region",
             Transient | Throttled | HandleExpired | TooLarge | Permanent => "",
         }
     }
 }
 
 impl CmqError {
-    /// What to do about it.
     pub fn class(&self) -> ErrorClass {
         match self {
             Self::Transport { .. } | Self::BadAnswer { .. } => Transient,
@@ -165,7 +144,7 @@ impl CmqError {
         }
     }
 
-    /// Whether the same request may succeed later without anybody's doing.
+    /// Whether a retry can succeed without operator action.
     pub fn is_retryable(&self) -> bool {
         self.class().is_retryable()
     }
@@ -176,7 +155,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_most_particular_code_counts() {
+    fn the_most_specific_code_wins() {
         for (code, message, expected) in [
             (4000, "", Permanent),
             (4000, "(4440)(10100)queue is not existed, or deleted", NoSuchQueue),
@@ -214,6 +193,6 @@ mod tests {
             text.starts_with("ReceiveMessage was refused with code 4000: (10100)queue"),
             "{text}"
         );
-        assert!(text.ends_with("whether the endpoint is of its region"), "{text}");
+        assert!(text.ends_with("the endpoint's region"), "{text}");
     }
 }

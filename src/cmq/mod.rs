@@ -1,8 +1,7 @@
 //! The TDMQ for CMQ HTTP data-flow protocol: types, signing, credentials and the client.
 //!
-//! Nothing in here knows what a message means; see [`crate::event`] for that.
+//! Message bodies are opaque here. The `event` module decodes them.
 
-pub mod answer;
 mod body;
 mod client;
 mod credentials;
@@ -11,6 +10,7 @@ mod error;
 mod parameters;
 mod protocol;
 mod provider;
+pub mod response;
 pub mod signature;
 
 pub use body::body_to_json;

@@ -1,4 +1,4 @@
-//! Request parameters: what is signed and sent as a form.
+//! Request parameters, which are signed and sent as a form.
 
 use url::form_urlencoded::byte_serialize;
 
@@ -8,7 +8,6 @@ use crate::support::urlencoded;
 /// Why a numbered array parameter could not be read.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ArrayError {
-    /// No element at all.
     #[error("lacked of required parameter {0}.N")]
     Missing(String),
     /// More elements than one request may carry.
@@ -17,7 +16,7 @@ pub enum ArrayError {
     /// The numbers have a gap, or begin neither at 0 nor at 1.
     #[error("{0} parameter is not consequent")]
     NotConsecutive(String),
-    /// What follows the dot is not a number.
+    /// The index after the dot is not a number.
     #[error("error: parameter {0} key format error")]
     BadIndex(String),
     /// An element is not UTF-8.
@@ -30,7 +29,6 @@ pub enum ArrayError {
 pub struct Parameters(Vec<(String, Vec<u8>)>);
 
 impl Parameters {
-    /// The parameters of a request for `action`.
     pub fn for_action(action: &str) -> Self {
         Self(vec![("Action".into(), action.into())])
     }
@@ -55,7 +53,6 @@ impl Parameters {
         form
     }
 
-    /// Adds one parameter.
     pub fn push(&mut self, name: impl Into<String>, value: impl AsRef<[u8]>) {
         self.0.push((name.into(), value.as_ref().to_vec()));
     }
@@ -67,7 +64,6 @@ impl Parameters {
         }
     }
 
-    /// Adds all of `others`.
     pub fn extend(&mut self, others: Parameters) {
         self.0.extend(others.0);
     }
@@ -84,9 +80,6 @@ impl Parameters {
 
     /// The values of `name.N`, ordered by N. N may start at 0 (Go SDK) or at 1 (Python SDK) and must
     /// be consecutive.
-    ///
-    /// # Errors
-    /// No element, more than 16, a gap, or an index that is not a number.
     pub fn array(&self, name: &str) -> Result<Vec<&str>, ArrayError> {
         let text = |value| str::from_utf8(value).map_err(|_| ArrayError::NotText(name.to_owned()));
         self.byte_array(name)?.into_iter().map(text).collect()
@@ -117,7 +110,6 @@ impl Parameters {
         Ok(elements.into_iter().map(|(_, value)| value).collect())
     }
 
-    /// All parameters, in order.
     pub fn iter(&self) -> impl Iterator<Item = (&str, &[u8])> {
         self.0.iter().map(|(n, v)| (n.as_str(), v.as_slice()))
     }
@@ -149,7 +141,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_sent_is_what_is_read() {
+    fn parameters_survive_a_round_trip() {
         let mut parameters = Parameters::for_action("SendMessage");
         parameters.push("msgBody", "a=1&b=2 +%\u{1F600}\u{0}\n");
         let read = Parameters::from_urlencoded(parameters.to_urlencoded().as_bytes());

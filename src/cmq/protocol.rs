@@ -11,8 +11,7 @@ use sha2::{Digest, Sha256};
 /// The path that the documentation and the Python SDK use; some SDKs default to `/`.
 pub const DEFAULT_PATH: &str = "/v2/index.php";
 
-/// Most messages or receipt handles that one batch request may carry, to send, to receive or to delete: CMQ's limit, which refuses
-/// larger ones.
+/// CMQ's limit on messages or receipt handles in one send, receive or delete request.
 pub const MAX_BATCH_MESSAGES: usize = 16;
 
 /// Largest message body, in bytes (1 MiB).
@@ -24,20 +23,19 @@ pub const MAX_NAME_BYTES: usize = 64;
 /// Longest long poll, in seconds.
 pub const MAX_POLLING_WAIT_SECONDS: u32 = 30;
 
-/// Whether `name` may name a queue or a topic: it begins with a letter and holds letters, digits,
-/// `-` and `_` (the last is allowed by the Go SDK only), 64 bytes at most.
+/// Whether `name` is a valid queue or topic name: a letter followed by letters, digits, `-` and
+/// `_`, up to 64 bytes. Among the official SDKs, only the Go SDK allows `_`.
 pub fn is_valid_name(name: &str) -> bool {
     name.len() <= MAX_NAME_BYTES
         && name.starts_with(|c: char| c.is_ascii_alphabetic())
         && name.chars().all(|c| c.is_ascii_alphanumeric() || c == '-' || c == '_')
 }
 
-/// The `code` field of an answer.
+/// Values of a response's `code` field.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ApiErrorCode;
 
 impl ApiErrorCode {
-    /// The request was carried out.
     pub const SUCCESS: i64 = 0;
     /// A parameter is missing, out of range or not known.
     pub const BAD_PARAMETERS: i64 = 4000;
@@ -45,11 +43,10 @@ impl ApiErrorCode {
     pub const AUTHENTICATION_FAILED: i64 = 4100;
     /// The queue or topic does not exist.
     pub const NO_SUCH_QUEUE: i64 = 4440;
-    /// The queue holds as many messages as it may.
     pub const QUEUE_FULL: i64 = 4410;
-    /// No subscription takes what is published.
+    /// No subscription matches the published message.
     pub const NO_SUBSCRIBER: i64 = 6030;
-    /// The messages of one request are too large together.
+    /// The total size of the messages in a request is too large.
     pub const BATCH_TOO_LARGE: i64 = 4470;
     /// A batch delete failed for some handles.
     pub const BATCH_DELETE_PARTLY_FAILED: i64 = 6010;
@@ -59,31 +56,29 @@ impl ApiErrorCode {
     pub const NO_MESSAGE: i64 = 7000;
 }
 
-/// A message as a receive returns it. Times are Unix seconds.
+/// A received message. Times are Unix seconds.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Message {
     /// Stays the same over redeliveries.
     pub msg_id: String,
-    /// The body as the producer sent it. Where the answer has something else than a text there, such as
-    /// a string with half a surrogate pair, it is the JSON of that.
+    /// The body as the producer sent it, or the raw JSON if `msgBody` is not a valid string.
     #[serde(serialize_with = "super::body::serialize")]
     pub msg_body: Vec<u8>,
-    /// Belongs to this one receive and dies with its visibility time-out. Empty if the response
-    /// has no usable handle.
+    /// Valid until this delivery's visibility timeout. Empty if the response has no usable handle.
     pub receipt_handle: String,
     /// When the message was sent.
     pub enqueue_time: i64,
     /// When the message becomes visible again unless it is deleted.
     pub next_visible_time: i64,
-    /// Reserved by the documentation: for display only.
+    /// Documented as reserved, so the value may be unreliable.
     pub dequeue_count: i64,
-    /// When it was received, by the queue's clock: this machine's may be off.
+    /// The time of receipt on the queue's clock, because the local clock may be wrong.
     #[serde(skip)]
     pub received_at: i64,
 }
 
-/// The longest visibility time-out that a queue can have.
+/// The longest visibility timeout that a queue can have.
 ///
 /// Source: the parameter `visibilityTimeout` of CreateQueue in the API reference of TDMQ for CMQ.
 const MAX_VISIBILITY_TIMEOUT: Duration = Duration::from_secs(43_200);
@@ -92,12 +87,12 @@ const MAX_VISIBILITY_TIMEOUT: Duration = Duration::from_secs(43_200);
 const MAX_ENQUEUE_TIME: i64 = 253_402_300_799;
 
 impl Message {
-    /// A message that is no longer at its queue.
+    /// A message loaded from the database, which has no receipt handle.
     pub fn kept(msg_id: String, msg_body: Vec<u8>) -> Self {
         Self { msg_id, msg_body, ..Self::default() }
     }
 
-    /// Without an id of its own, its body names it: two that differ must not be taken for one that came again.
+    /// Derives a missing id from the body, so that different messages do not look like redeliveries.
     pub(super) fn identified(mut self) -> Self {
         if self.msg_id.is_empty() {
             self.msg_id = self.id_from_body();
@@ -114,20 +109,20 @@ impl Message {
         BASE64_STANDARD.encode(Sha256::digest(&self.msg_body))
     }
 
-    /// When the producer sent it, UTC; nothing where the queue does not tell.
+    /// When the producer sent the message, in UTC, if the queue reports it.
     pub fn enqueued_at(&self) -> Option<NaiveDateTime> {
         let seconds =
             Some(self.enqueue_time).filter(|seconds| (1..=MAX_ENQUEUE_TIME).contains(seconds))?;
         DateTime::from_timestamp(seconds, 0).map(|time| time.naive_utc())
     }
 
-    /// For how long it is invisible to others; nothing where the queue does not tell, or tells what cannot be.
+    /// The visibility timeout, if the queue reports a plausible one.
     pub fn visible_after(&self) -> Option<Duration> {
-        let told = seconds(self.next_visible_time.saturating_sub(self.received_at));
-        told.filter(|told| self.next_visible_time > 0 && *told <= MAX_VISIBILITY_TIMEOUT)
+        let timeout = seconds(self.next_visible_time.saturating_sub(self.received_at));
+        timeout.filter(|timeout| self.next_visible_time > 0 && *timeout <= MAX_VISIBILITY_TIMEOUT)
     }
 
-    /// How long ago it was sent; nothing where the queue does not tell.
+    /// The time between sending and receipt, if the queue reports it.
     pub fn age(&self) -> Option<Duration> {
         seconds(self.received_at.saturating_sub(self.enqueue_time).max(0))
             .filter(|_| self.enqueue_time > 0)
@@ -138,8 +133,7 @@ fn seconds(seconds: i64) -> Option<Duration> {
     u64::try_from(seconds).ok().map(Duration::from_secs)
 }
 
-/// These fields are never decided by alone, so an odd spelling must not lose the message: anything
-/// but a number, or a number in a string, reads as 0.
+/// Reads a number, quoted or not. Anything else is 0, so that a bad code does not hide the entry.
 fn lenient_number<'de, D: Deserializer<'de>>(deserializer: D) -> Result<i64, D::Error> {
     Ok(match serde_json::Value::deserialize(deserializer)? {
         serde_json::Value::Number(number) => number.as_i64().unwrap_or(0),
@@ -157,13 +151,10 @@ fn any_text<'de, D: Deserializer<'de>>(deserializer: D) -> Result<String, D::Err
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct DeleteFailure {
-    /// The handle's own error code.
     #[serde(default, deserialize_with = "lenient_number")]
-    pub code: i64,
     /// The handle's own error text.
     #[serde(default, alias = "Message", deserialize_with = "any_text")]
     pub message: String,
-    /// The handle as it was sent.
     pub receipt_handle: String,
 }
 

@@ -1,4 +1,4 @@
-//! Where credentials come from, and when they are read anew.
+//! Loads and refreshes credentials.
 
 use std::path::PathBuf;
 use std::sync::{Arc, PoisonError, RwLock};
@@ -15,40 +15,37 @@ use crate::support::http::read_at_most;
 
 /// Temporary credentials are replaced this long before they expire.
 const REFRESH_BEFORE_EXPIRY: Duration = Duration::from_secs(300);
-/// Shortest time between two readings, so that wrong credentials never spin.
+/// Minimum time between reloads, so that wrong credentials do not cause a busy loop.
 const MIN_REFRESH_INTERVAL: Duration = Duration::from_secs(5);
-/// So long others wait for one who reads, where the credentials that there are would be refused.
-const LONGEST_READING: Duration = Duration::from_secs(10);
-/// Time that the metadata endpoint may take.
+/// How long a request without valid credentials waits for a reload in progress.
+const RELOAD_TIMEOUT: Duration = Duration::from_secs(10);
 const METADATA_TIMEOUT: Duration = Duration::from_secs(5);
-/// Largest answer of the metadata endpoint, in bytes.
 const MAX_METADATA_BYTES: usize = 64 << 10;
 
-/// The instance metadata's path of roles.
+/// The instance metadata URL under which CAM roles are listed.
 const ROLES: &str = "http://metadata.tencentyun.com/latest/meta-data/cam/security-credentials/";
 
 /// Where credentials come from.
 #[derive(Debug, Clone, Default)]
 pub enum CredentialSource {
-    /// The environment variables `TENCENTCLOUD_SECRET_ID`, `TENCENTCLOUD_SECRET_KEY` and, for temporary ones,
-    /// `TENCENTCLOUD_TOKEN`.
+    /// The environment variables `TENCENTCLOUD_SECRET_ID`, `TENCENTCLOUD_SECRET_KEY` and, for
+    /// temporary credentials, `TENCENTCLOUD_TOKEN`.
     #[default]
     Environment,
-    /// They are not where the configuration says, for this reason.
+    /// The configured source is unavailable. The string gives the reason.
     Missing(String),
-    /// They are given and stay.
+    /// Static credentials.
     Fixed(Credentials),
     /// A JSON file with `secret_id`, `secret_key` and, if temporary, `token` and `expires_at` (Unix
     /// seconds).
     File(PathBuf),
-    /// The role of the machine, from the cloud's instance metadata: the whole URL, for example
+    /// The full instance metadata URL of a CAM role, for example
     /// `http://metadata.tencentyun.com/latest/meta-data/cam/security-credentials/ROLE`.
     InstanceRole(Url),
 }
 
-/// Credentials could not be read.
 #[derive(Debug, Clone, thiserror::Error)]
-#[error("no CMQ credentials: {0}")]
+#[error("cannot load CMQ credentials: {0}")]
 pub struct ProviderError(String);
 
 /// The current credentials, kept fresh. Cheap to clone.
@@ -59,8 +56,8 @@ pub struct CredentialProvider(Arc<Inner>);
 struct Inner {
     source: CredentialSource,
     current: RwLock<Current>,
-    /// When they were read last; the lock lets one reader read.
-    last_reading: Mutex<Instant>,
+    /// The time of the last reload. The lock allows one reload at a time.
+    last_reload: Mutex<Instant>,
 }
 
 #[derive(Debug, Clone)]
@@ -80,21 +77,18 @@ impl From<Credentials> for CredentialProvider {
 
 impl CredentialProvider {
     /// Reads the credentials for the first time.
-    ///
-    /// # Errors
-    /// They cannot be read.
     pub async fn read(source: CredentialSource) -> Result<Self, ProviderError> {
         let current = source.read().await?;
         Ok(Self::with(source, current))
     }
 
     fn with(source: CredentialSource, current: Current) -> Self {
-        let last_reading = Mutex::new(Instant::now());
-        Self(Arc::new(Inner { source, current: RwLock::new(current), last_reading }))
+        let last_reload = Mutex::new(Instant::now());
+        Self(Arc::new(Inner { source, current: RwLock::new(current), last_reload }))
     }
 
-    /// The credentials to sign with. Reads them anew if they were refused or expire soon; if that
-    /// fails, the old ones are tried further.
+    /// The credentials to sign with. Reloads them if they were refused or expire soon, and keeps
+    /// the old ones if that fails.
     pub async fn get(&self) -> Credentials {
         if self.current().wants_refresh() && self.0.source.may_change() {
             self.refresh().await;
@@ -102,10 +96,10 @@ impl CredentialProvider {
         self.current().credentials
     }
 
-    /// The service refused `credentials`: they are read anew before the next request.
+    /// Marks `credentials` as refused, so that they are reloaded before the next request.
     pub fn refused(&self, credentials: &Credentials) {
         let mut current = self.0.current.write().unwrap_or_else(PoisonError::into_inner);
-        // A slower request may still report the ones before.
+        // A slow request may report credentials that have already been replaced.
         if current.credentials == *credentials {
             current.refused = true;
         }
@@ -116,29 +110,29 @@ impl CredentialProvider {
     }
 
     async fn refresh(&self) {
-        // While one reads, the others go on with what there is, as long as it is good.
-        let mut last_reading = match self.0.last_reading.try_lock() {
-            Ok(last_reading) => last_reading,
+        // During a reload, other requests use the current credentials if those are still valid.
+        let mut last_reload = match self.0.last_reload.try_lock() {
+            Ok(last_reload) => last_reload,
             Err(_) if self.current().is_valid() => return,
-            Err(_) => match timeout(LONGEST_READING, self.0.last_reading.lock()).await {
-                Ok(last_reading) => last_reading,
+            Err(_) => match timeout(RELOAD_TIMEOUT, self.0.last_reload.lock()).await {
+                Ok(last_reload) => last_reload,
                 Err(_) => return,
             },
         };
-        if last_reading.elapsed() < MIN_REFRESH_INTERVAL || !self.current().wants_refresh() {
+        if last_reload.elapsed() < MIN_REFRESH_INTERVAL || !self.current().wants_refresh() {
             return;
         }
         let read = self.0.source.read().await;
-        *last_reading = Instant::now();
+        *last_reload = Instant::now();
         match read {
             Ok(current) => {
                 if current.credentials != self.current().credentials {
                     let secret_id = current.credentials.secret_id.as_str();
-                    tracing::info!(secret_id, "credentials were read anew");
+                    tracing::info!(secret_id, "credentials reloaded");
                 }
                 *self.0.current.write().unwrap_or_else(PoisonError::into_inner) = current;
             }
-            Err(error) => tracing::warn!(%error, "the credentials stay as they are for now"),
+            Err(error) => tracing::warn!(%error, "reload failed; keeping the old credentials"),
         }
     }
 }
@@ -170,7 +164,7 @@ struct FileFormat {
     expires_at: Option<u64>,
 }
 
-/// What `security-credentials/ROLE` of the instance metadata answers.
+/// The response of the instance metadata's `security-credentials/ROLE`.
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
 struct RoleFormat {
@@ -181,14 +175,13 @@ struct RoleFormat {
 }
 
 impl CredentialSource {
-    /// Whether another reading can bring others.
     fn may_change(&self) -> bool {
         matches!(self, Self::File(_) | Self::InstanceRole(_))
     }
 
-    /// The credentials of a role of this machine.
+    /// The credentials of a CAM role attached to this instance.
     pub fn of_role(role: &str) -> Self {
-        let mut url: Url = ROLES.parse().expect("the address is right");
+        let mut url: Url = ROLES.parse().expect("the URL is valid");
         if let Ok(mut path) = url.path_segments_mut() {
             path.pop_if_empty().push(role);
         }
@@ -224,20 +217,20 @@ impl CredentialSource {
     }
 }
 
-/// serde_json's own text could show a part of a secret.
+/// Reports only the position of an error, because serde_json's message could quote a secret.
 fn parse<'a, T: Deserialize<'a>>(bytes: &'a [u8]) -> Result<T, String> {
     serde_json::from_slice(bytes).map_err(|error| {
         let (line, column) = (error.line(), error.column());
-        format!("it is not the JSON that was expected, at line {line}, column {column}")
+        format!("invalid credentials JSON at line {line}, column {column}")
     })
 }
 
 async fn fetch(url: Url) -> Result<Vec<u8>, String> {
     let text = |error: reqwest::Error| error.to_string();
     let client = reqwest::Client::builder().timeout(METADATA_TIMEOUT).no_proxy().build();
-    let mut answer = client.map_err(text)?.get(url).send().await.map_err(text)?;
-    if !answer.status().is_success() {
-        return Err(format!("it answered HTTP {}", answer.status().as_u16()));
+    let mut response = client.map_err(text)?.get(url).send().await.map_err(text)?;
+    if !response.status().is_success() {
+        return Err(format!("the metadata service returned HTTP {}", response.status().as_u16()));
     }
-    read_at_most(&mut answer, MAX_METADATA_BYTES).await.map_err(|error| error.to_string())
+    read_at_most(&mut response, MAX_METADATA_BYTES).await.map_err(|error| error.to_string())
 }

@@ -56,7 +56,7 @@ impl SignatureMethod {
     }
 }
 
-/// Where a request goes to, as far as its signature covers it.
+/// The parts of a request's destination that the signature covers.
 #[derive(Debug, Clone, Copy)]
 pub struct Target<'a> {
     /// `GET` or `POST`.
@@ -71,9 +71,7 @@ pub struct Target<'a> {
 /// of POST requests; servers accept either.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum AtValues {
-    /// Signed like any other value.
     Signed,
-    /// Left out.
     LeftOut,
 }
 
@@ -107,7 +105,7 @@ pub fn sign(
     BASE64_STANDARD.encode(method.mac(secret_key.as_bytes(), &text))
 }
 
-/// Whether the request's own `Signature` is right for `secret_key`, by the method it names.
+/// Checks the request's `Signature` against `secret_key`, using its `SignatureMethod`.
 pub fn verify(target: Target<'_>, parameters: &Parameters, secret_key: &str) -> bool {
     let method = SignatureMethod::from_wire_name(parameters.get("SignatureMethod"));
     let Some(Ok(given)) = parameters.get("Signature").map(|s| BASE64_STANDARD.decode(s)) else {

@@ -1,11 +1,11 @@
-//! One function an action: parameters in, fields of the answer out. Receiving is split in two, so
-//! that the HTTP face can wait in between.
+//! One function per CMQ action. Receiving has two steps, so that the HTTP server can wait for
+//! messages between them.
 
 use serde_json::{Value, json};
 
-use super::answer::{Delivered, Fields, Refusal};
 use super::broker::{Broker, BrokerError, Filter, Label, NamedQueue, Subscription};
 use super::queue::{Attributes, SendError, UnixMillis};
+use super::response::{ApiError, Delivered, Fields};
 use crate::cmq::{
     ApiErrorCode, MAX_BATCH_MESSAGES, MAX_POLLING_WAIT_SECONDS, Parameters, is_valid_name,
 };
@@ -13,12 +13,12 @@ use crate::cmq::{
 /// Longest delay of a message, in seconds (12 hours).
 const MAX_DELAY_SECONDS: u32 = 43_200;
 
-/// Most tags of a message, and most tags or binding keys of a subscription.
+/// Limit on the tags of a message, and on the tags or binding keys of a subscription.
 const MAX_TAGS: usize = 5;
 /// Longest tag, in characters.
 const MAX_TAG_CHARACTERS: usize = 16;
 
-/// What an action answers, and which queues may have got messages.
+/// An action's response fields, and the queues that may have new messages.
 pub struct Done {
     pub fields: Value,
     pub woken_queues: Vec<String>,
@@ -39,12 +39,12 @@ pub struct ReceiveRequest {
 }
 
 impl ReceiveRequest {
-    /// The request, if `action` is one that receives.
+    /// Parses a receive request. Returns `None` for any other action.
     pub fn read(
         broker: &mut Broker,
         action: &str,
         parameters: &Parameters,
-    ) -> Result<Option<Self>, Refusal> {
+    ) -> Result<Option<Self>, ApiError> {
         let batch = match action {
             "ReceiveMessage" => false,
             "BatchReceiveMessage" => true,
@@ -64,12 +64,12 @@ impl ReceiveRequest {
         Ok(Some(Self { queue, limit, polling_wait_seconds, batch }))
     }
 
-    /// What can be received now; `None` when there is nothing.
+    /// Receives the messages that are available now, if any.
     pub fn try_receive(
         &self,
         broker: &mut Broker,
         now: UnixMillis,
-    ) -> Result<Option<Fields>, Refusal> {
+    ) -> Result<Option<Fields>, ApiError> {
         let messages = broker.queue(&self.queue)?.queue.receive(now, self.limit);
         let list: Vec<Delivered> = messages.into_iter().map(Delivered::from).collect();
         Ok(match (list.is_empty(), self.batch) {
@@ -87,7 +87,7 @@ pub fn perform(
     action: &str,
     parameters: &Parameters,
     address: &str,
-) -> Result<Done, Refusal> {
+) -> Result<Done, ApiError> {
     match action {
         "SendMessage" => send(broker, now, parameters),
         "BatchSendMessage" => batch_send(broker, now, parameters),
@@ -118,11 +118,11 @@ pub fn perform(
             Ok(json!({ "topicId": format!("topic-{topic}") }).into())
         }
         "Subscribe" => subscribe(broker, parameters),
-        _ => Err(Refusal::unknown_action()),
+        _ => Err(ApiError::unknown_action()),
     }
 }
 
-fn send(broker: &mut Broker, now: UnixMillis, parameters: &Parameters) -> Result<Done, Refusal> {
+fn send(broker: &mut Broker, now: UnixMillis, parameters: &Parameters) -> Result<Done, ApiError> {
     let queue = queue_name(parameters)?;
     let body = body(parameters)?;
     let delay = delay(broker, queue, parameters)?;
@@ -130,13 +130,11 @@ fn send(broker: &mut Broker, now: UnixMillis, parameters: &Parameters) -> Result
     Ok(Done { fields: json!({ "msgId": id }), woken_queues: vec![queue.to_owned()] })
 }
 
-/// What is delayed for longer than the queue keeps messages would never come.
-fn delay(broker: &mut Broker, queue: &str, parameters: &Parameters) -> Result<u32, Refusal> {
+/// Refuses a delay beyond the retention period, because the message would never be delivered.
+fn delay(broker: &mut Broker, queue: &str, parameters: &Parameters) -> Result<u32, ApiError> {
     let delay = number(parameters, "delaySeconds", 0, 0..=MAX_DELAY_SECONDS)?;
     match delay > broker.queue(queue)?.queue.attributes().max_unacked_seconds {
-        true => {
-            Err(Refusal::parameters(10692, "delaySeconds is more than the queue keeps messages"))
-        }
+        true => Err(ApiError::parameters(10692, "delaySeconds exceeds the retention period")),
         false => Ok(delay),
     }
 }
@@ -145,33 +143,33 @@ fn batch_send(
     broker: &mut Broker,
     now: UnixMillis,
     parameters: &Parameters,
-) -> Result<Done, Refusal> {
+) -> Result<Done, ApiError> {
     let queue = queue_name(parameters)?;
     let bodies = parameters.byte_array("msgBody")?;
     let delay = delay(broker, queue, parameters)?;
-    // All or nothing: a body that the queue refuses must not leave its neighbours behind.
+    // Validate first, so that the batch is stored completely or not at all.
     let attributes = broker.queue(queue)?.queue.attributes();
     let limit = attributes.max_message_bytes as usize;
     if bodies.iter().any(|body| body.is_empty() || body.len() > limit) {
-        return Err(Refusal::out_of_range("msgBody"));
+        return Err(ApiError::out_of_range("msgBody"));
     }
     if bodies.iter().map(|body| body.len()).sum::<usize>() > attributes.max_batch_bytes as usize {
-        return Err(Refusal::batch_too_large());
+        return Err(ApiError::batch_too_large());
     }
-    if !broker.queue(queue)?.queue.has_room(now, bodies.len()) {
+    if !broker.queue(queue)?.queue.has_capacity(now, bodies.len()) {
         return Err(BrokerError::Send(SendError::QueueFull).into());
     }
     let ids: Vec<Value> = bodies
         .iter()
         .map(|body| Ok(json!({ "msgId": broker.send(now, queue, body, delay)? })))
-        .collect::<Result<_, Refusal>>()?;
+        .collect::<Result<_, ApiError>>()?;
     Ok(Done { fields: json!({ "msgList": ids }), woken_queues: vec![queue.to_owned()] })
 }
 
-fn delete(broker: &mut Broker, now: UnixMillis, parameters: &Parameters) -> Result<Done, Refusal> {
+fn delete(broker: &mut Broker, now: UnixMillis, parameters: &Parameters) -> Result<Done, ApiError> {
     let handle = required(parameters, "receiptHandle")?;
     let queue = &mut broker.queue(queue_name(parameters)?)?.queue;
-    queue.delete(now, handle).map_err(|_| Refusal::dead_handle())?;
+    queue.delete(now, handle).map_err(|_| ApiError::invalid_handle())?;
     Ok(json!({}).into())
 }
 
@@ -179,10 +177,10 @@ fn batch_delete(
     broker: &mut Broker,
     now: UnixMillis,
     parameters: &Parameters,
-) -> Result<Done, Refusal> {
+) -> Result<Done, ApiError> {
     let handles = parameters.array("receiptHandle")?;
     let queue = &mut broker.queue(queue_name(parameters)?)?.queue;
-    let dead = Refusal::dead_handle();
+    let dead = ApiError::invalid_handle();
     let failures: Vec<Value> = handles
         .iter()
         .filter(|handle| queue.delete(now, handle).is_err())
@@ -199,7 +197,11 @@ fn batch_delete(
     Ok(json!({ "code": code, "message": message, "errorList": failures }).into())
 }
 
-fn publish(broker: &mut Broker, now: UnixMillis, parameters: &Parameters) -> Result<Done, Refusal> {
+fn publish(
+    broker: &mut Broker,
+    now: UnixMillis,
+    parameters: &Parameters,
+) -> Result<Done, ApiError> {
     let body = body(parameters)?;
     let tags = tags(parameters, "msgTag")?;
     let label = label(parameters, &tags);
@@ -211,7 +213,7 @@ fn batch_publish(
     broker: &mut Broker,
     now: UnixMillis,
     parameters: &Parameters,
-) -> Result<Done, Refusal> {
+) -> Result<Done, ApiError> {
     let topic = topic_name(parameters)?;
     let tags = tags(parameters, "msgTag")?;
     let label = label(parameters, &tags);
@@ -229,11 +231,11 @@ fn label<'a>(parameters: &'a Parameters, tags: &'a [&'a str]) -> Label<'a> {
     Label { tags, routing_key: parameters.get("routingKey").unwrap_or_default() }
 }
 
-fn tags<'a>(parameters: &'a Parameters, name: &str) -> Result<Vec<&'a str>, Refusal> {
+fn tags<'a>(parameters: &'a Parameters, name: &str) -> Result<Vec<&'a str>, ApiError> {
     let tags = optional_array(parameters, name)?;
     let is_too_long = |tag: &&str| tag.chars().count() > MAX_TAG_CHARACTERS;
     match tags.len() > MAX_TAGS || tags.iter().any(is_too_long) {
-        true => Err(Refusal::out_of_range(name)),
+        true => Err(ApiError::out_of_range(name)),
         false => Ok(tags),
     }
 }
@@ -242,7 +244,7 @@ fn create_queue(
     broker: &mut Broker,
     now: UnixMillis,
     parameters: &Parameters,
-) -> Result<Done, Refusal> {
+) -> Result<Done, ApiError> {
     let attributes = attributes(parameters, Attributes::default())?;
     let queue = broker.create_queue(now, queue_name(parameters)?, attributes)?;
     Ok(json!({ "queueId": queue.id }).into())
@@ -252,7 +254,7 @@ fn set_attributes(
     broker: &mut Broker,
     now: UnixMillis,
     parameters: &Parameters,
-) -> Result<Done, Refusal> {
+) -> Result<Done, ApiError> {
     let named = broker.queue(queue_name(parameters)?)?;
     named.queue.set_attributes(attributes(parameters, *named.queue.attributes())?);
     named.modified_at = now;
@@ -263,7 +265,7 @@ fn get_attributes(
     broker: &mut Broker,
     now: UnixMillis,
     parameters: &Parameters,
-) -> Result<Done, Refusal> {
+) -> Result<Done, ApiError> {
     let NamedQueue { queue, created_at, modified_at, .. } =
         broker.queue(queue_name(parameters)?)?;
     let counts = queue.counts(now);
@@ -287,7 +289,7 @@ fn get_attributes(
     .into())
 }
 
-fn list_queues(broker: &Broker, parameters: &Parameters) -> Result<Done, Refusal> {
+fn list_queues(broker: &Broker, parameters: &Parameters) -> Result<Done, ApiError> {
     const DEFAULT_LIMIT: u32 = 20;
     const MAX_LIMIT: u32 = 50;
     let offset = number(parameters, "offset", 0, 0..=u32::MAX)? as usize;
@@ -303,22 +305,22 @@ fn list_queues(broker: &Broker, parameters: &Parameters) -> Result<Done, Refusal
     Ok(json!({ "totalCount": total, "queueList": page }).into())
 }
 
-fn rewind(broker: &mut Broker, now: UnixMillis, parameters: &Parameters) -> Result<Done, Refusal> {
+fn rewind(broker: &mut Broker, now: UnixMillis, parameters: &Parameters) -> Result<Done, ApiError> {
     let name = queue_name(parameters)?;
     let from: u64 = required(parameters, "startConsumeTime")?
         .parse()
         .map_err(|_| wrong_type("startConsumeTime"))?;
     let queue = &mut broker.queue(name)?.queue;
     if queue.attributes().rewind_seconds == 0 {
-        return Err(Refusal::parameters(10110, "the queue has no rewind window"));
+        return Err(ApiError::parameters(10110, "the queue has no rewind window"));
     }
     queue.rewind(now, from.saturating_mul(1_000));
     Ok(Done { fields: json!({}), woken_queues: vec![name.to_owned()] })
 }
 
-fn subscribe(broker: &mut Broker, parameters: &Parameters) -> Result<Done, Refusal> {
+fn subscribe(broker: &mut Broker, parameters: &Parameters) -> Result<Done, ApiError> {
     if parameters.get("protocol").is_some_and(|protocol| protocol != "queue") {
-        return Err(Refusal::parameters(10110, "only subscriptions of protocol queue are served"));
+        return Err(ApiError::parameters(10110, "only the queue protocol is supported"));
     }
     let name = required(parameters, "subscriptionName")?.to_owned();
     let queue = required(parameters, "endpoint")?.to_owned();
@@ -327,14 +329,14 @@ fn subscribe(broker: &mut Broker, parameters: &Parameters) -> Result<Done, Refus
     let filter = match keys.len() {
         0 => Filter::Tags(owned(tags(parameters, "filterTag")?)),
         1..=MAX_TAGS => Filter::BindingKeys(owned(keys)),
-        _ => return Err(Refusal::out_of_range("bindingKey")),
+        _ => return Err(ApiError::out_of_range("bindingKey")),
     };
     let fields = json!({ "subscriptionId": format!("subsc-{name}") });
     broker.subscribe(topic_name(parameters)?, Subscription { name, queue, filter })?;
     Ok(fields.into())
 }
 
-fn attributes(parameters: &Parameters, mut attributes: Attributes) -> Result<Attributes, Refusal> {
+fn attributes(parameters: &Parameters, mut attributes: Attributes) -> Result<Attributes, ApiError> {
     let fields = [
         ("maxMsgHeapNum", &mut attributes.max_messages),
         ("pollingWaitSeconds", &mut attributes.polling_wait_seconds),
@@ -346,32 +348,32 @@ fn attributes(parameters: &Parameters, mut attributes: Attributes) -> Result<Att
     for (name, field) in fields {
         *field = number(parameters, name, *field, 0..=u32::MAX)?;
     }
-    attributes.check().map_err(Refusal::out_of_range)?;
+    attributes.check().map_err(ApiError::out_of_range)?;
     Ok(attributes)
 }
 
-fn queue_name(parameters: &Parameters) -> Result<&str, Refusal> {
+fn queue_name(parameters: &Parameters) -> Result<&str, ApiError> {
     name(parameters, "queueName")
 }
 
-fn topic_name(parameters: &Parameters) -> Result<&str, Refusal> {
+fn topic_name(parameters: &Parameters) -> Result<&str, ApiError> {
     name(parameters, "topicName")
 }
 
-fn name<'a>(parameters: &'a Parameters, key: &str) -> Result<&'a str, Refusal> {
+fn name<'a>(parameters: &'a Parameters, key: &str) -> Result<&'a str, ApiError> {
     let name = required(parameters, key)?;
     match is_valid_name(name) {
         true => Ok(name),
-        false => Err(Refusal::out_of_range(key)),
+        false => Err(ApiError::out_of_range(key)),
     }
 }
 
-fn body(parameters: &Parameters) -> Result<&[u8], Refusal> {
-    parameters.bytes("msgBody").ok_or_else(|| Refusal::missing("msgBody"))
+fn body(parameters: &Parameters) -> Result<&[u8], ApiError> {
+    parameters.bytes("msgBody").ok_or_else(|| ApiError::missing("msgBody"))
 }
 
-fn required<'a>(parameters: &'a Parameters, name: &str) -> Result<&'a str, Refusal> {
-    parameters.get(name).ok_or_else(|| Refusal::missing(name))
+fn required<'a>(parameters: &'a Parameters, name: &str) -> Result<&'a str, ApiError> {
+    parameters.get(name).ok_or_else(|| ApiError::missing(name))
 }
 
 fn number(
@@ -379,20 +381,20 @@ fn number(
     name: &str,
     default: u32,
     range: std::ops::RangeInclusive<u32>,
-) -> Result<u32, Refusal> {
+) -> Result<u32, ApiError> {
     let Some(text) = parameters.get(name) else { return Ok(default) };
     let number: u32 = text.parse().map_err(|_| wrong_type(name))?;
     match range.contains(&number) {
         true => Ok(number),
-        false => Err(Refusal::out_of_range(name)),
+        false => Err(ApiError::out_of_range(name)),
     }
 }
 
-fn wrong_type(name: &str) -> Refusal {
-    Refusal::parameters(10360, format!("parameter {name} error type"))
+fn wrong_type(name: &str) -> ApiError {
+    ApiError::parameters(10360, format!("parameter {name} error type"))
 }
 
-fn optional_array<'a>(parameters: &'a Parameters, name: &str) -> Result<Vec<&'a str>, Refusal> {
+fn optional_array<'a>(parameters: &'a Parameters, name: &str) -> Result<Vec<&'a str>, ApiError> {
     match parameters.array(name) {
         Err(crate::cmq::ArrayError::Missing(_)) => Ok(Vec::new()),
         result => Ok(result?),

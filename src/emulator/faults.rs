@@ -1,4 +1,4 @@
-//! Faults that the emulator commits on purpose, for tests and drills.
+//! Fault injection for tests and drills.
 
 use std::collections::VecDeque;
 use std::convert::Infallible;
@@ -10,40 +10,39 @@ use actix_web::http::StatusCode;
 use actix_web::web::Bytes;
 use futures_util::{StreamExt, stream};
 
-/// Size of the chunks of answers that are made up.
 const CHUNK_BYTES: usize = 64 << 10;
-/// A silent server goes on after this, so that no test waits for ever.
+/// A silent server responds after this time, so that no test waits forever.
 const MAX_SILENCE: Duration = Duration::from_secs(120);
 
-/// What goes wrong with one request.
+/// A fault in one request. Only the last three variants execute the request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Fault {
-    /// Not carried out; refused with this code.
+    /// An API error with this code.
     Refuse(i64),
-    /// Not carried out; a gateway answers with this HTTP status and HTML.
+    /// A gateway's HTML page with this HTTP status.
     Gateway(u16),
-    /// Not carried out; HTTP 200 with HTML.
+    /// HTTP 200 with HTML.
     Html,
-    /// Not carried out; an answer of this many bytes.
+    /// A response of this many bytes.
     Huge(usize),
-    /// Not carried out; no answer at all.
+    /// No response.
     Silence,
-    /// Carried out, but the answer is lost with the connection.
+    /// The connection is reset before the response body.
+    // RENAME LoseAnswer LoseResponse
     LoseAnswer,
-    /// Carried out, but the answer is cut off in the middle.
+    /// The connection is reset halfway through the response body.
     Truncate,
-    /// Carried out, and the answer comes byte by byte, this far apart.
+    /// The response arrives byte by byte at this interval.
     Drip(Duration),
 }
 
 impl Fault {
-    /// Whether the request is carried out before something goes wrong.
-    pub(super) fn lets_through(&self) -> bool {
+    pub(super) fn executes_request(&self) -> bool {
         matches!(self, Self::LoseAnswer | Self::Truncate | Self::Drip(_))
     }
 }
 
-/// The faults that are still to come, by action.
+/// Pending faults, by action.
 #[derive(Default)]
 pub(super) struct Faults(Mutex<VecDeque<(String, Fault)>>);
 
@@ -64,8 +63,8 @@ impl Faults {
     }
 }
 
-/// The faulty answer; `answer` is what would have been answered.
-pub(super) async fn commit(fault: Fault, answer: String) -> HttpResponse {
+/// Applies `fault` to the normal `response`.
+pub(super) async fn respond(fault: Fault, response: String) -> HttpResponse {
     match fault {
         Fault::Refuse(code) => {
             HttpResponse::Ok().body(format!(r#"{{"code":{code},"message":"injected"}}"#))
@@ -85,10 +84,10 @@ pub(super) async fn commit(fault: Fault, answer: String) -> HttpResponse {
             tokio::time::sleep(MAX_SILENCE).await;
             HttpResponse::Ok().finish()
         }
-        Fault::LoseAnswer => broken_off(String::new()),
-        Fault::Truncate => broken_off(answer[..answer.len() / 2].to_owned()),
+        Fault::LoseAnswer => reset_after(String::new()),
+        Fault::Truncate => reset_after(response[..response.len() / 2].to_owned()),
         Fault::Drip(pause) => {
-            let bytes = stream::iter(answer.into_bytes()).then(move |byte| async move {
+            let bytes = stream::iter(response.into_bytes()).then(move |byte| async move {
                 tokio::time::sleep(pause).await;
                 Ok::<_, Infallible>(Bytes::from(vec![byte]))
             });
@@ -98,7 +97,7 @@ pub(super) async fn commit(fault: Fault, answer: String) -> HttpResponse {
 }
 
 /// A body that ends in an error, which makes actix-web cut the connection.
-fn broken_off(start: String) -> HttpResponse {
+fn reset_after(start: String) -> HttpResponse {
     let error = std::io::Error::from(std::io::ErrorKind::ConnectionReset);
     HttpResponse::Ok().streaming(stream::iter([Ok(Bytes::from(start)), Err(error)]))
 }

@@ -1,4 +1,4 @@
-//! The emulator's HTTP face on actix-web: one path, GET and POST, long polls.
+//! The emulator's HTTP server: authentication, long polls and fault injection.
 
 use std::any::Any;
 use std::collections::HashMap;
@@ -15,10 +15,11 @@ use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use super::actions::{self, ReceiveRequest};
-use super::answer::{Fields, Refusal, success};
-use super::broker::{Broker, QueueSpec, TopicSpec};
+use super::broker::Broker;
 use super::faults::{self, Fault, Faults};
 use super::queue::UnixMillis;
+use super::response::{ApiError, Fields, success};
+use super::spec::{QueueSpec, TopicSpec};
 use crate::cmq::signature::{self, Target};
 use crate::cmq::{Credentials, DEFAULT_PATH, MAX_BATCH_MESSAGES, MAX_MESSAGE_BYTES, Parameters};
 
@@ -28,15 +29,13 @@ const MAX_REQUEST_BYTES: usize = 3 * MAX_BATCH_MESSAGES * MAX_MESSAGE_BYTES + (1
 const MAX_CLOCK_SKEW_SECONDS: u64 = 600;
 /// Longer than clients keep an idle connection, so that none is closed just when it is used again.
 const KEEP_ALIVE: Duration = Duration::from_secs(75);
-/// Threads that serve requests.
 const WORKERS: usize = 2;
 
-/// What an emulator starts with.
 #[derive(Debug, Clone)]
 pub struct EmulatorOptions {
     /// Address to listen on; port 0 picks a free one.
     pub listen: SocketAddr,
-    /// Signatures are checked against these; without any, every request is taken.
+    /// Signatures are checked against these credentials. `None` accepts every request.
     pub credentials: Option<Credentials>,
     /// Queues that exist from the start.
     pub queues: Vec<QueueSpec>,
@@ -80,9 +79,6 @@ pub struct Emulator {
 
 impl Emulator {
     /// Binds the address and starts serving in the background.
-    ///
-    /// # Errors
-    /// The address cannot be bound, or a declared topic leads to a queue that is not declared.
     pub fn start(options: EmulatorOptions) -> std::io::Result<Self> {
         let listener = TcpListener::bind(options.listen)?;
         let address = listener.local_addr()?;
@@ -103,33 +99,30 @@ impl Emulator {
         Ok(Self { shared, address, handle })
     }
 
-    /// The address that was bound.
     pub fn address(&self) -> SocketAddr {
         self.address
     }
 
-    /// The endpoint for clients.
     pub fn endpoint(&self) -> String {
         self.shared.address.clone()
     }
 
-    /// Looks at or changes the queues directly, with the emulator's own time.
+    /// Gives direct access to the queues, with the emulator's current time.
     pub fn with_broker<T>(&self, f: impl FnOnce(&mut Broker, UnixMillis) -> T) -> T {
         let now = self.shared.now();
         f(&mut self.shared.broker(), now)
     }
 
-    /// Lets the next `times` requests for `action` go wrong.
+    /// Makes the next `times` requests for `action` fail.
     pub fn inject(&self, action: &str, fault: &Fault, times: usize) {
         self.shared.faults.add(action, fault, times);
     }
 
-    /// Forgets the faults that are still to come.
+    /// Clears all pending faults.
     pub fn heal(&self) {
         self.shared.faults.clear();
     }
 
-    /// How many requests there were.
     pub fn requests(&self) -> u64 {
         self.shared.requests.load(Ordering::Relaxed)
     }
@@ -140,7 +133,7 @@ impl Emulator {
         *current = credentials;
     }
 
-    /// Stops serving; requests in the air are cut off.
+    /// Stops the server and aborts requests in flight.
     pub async fn stop(self) {
         self.handle.stop(false).await;
     }
@@ -173,7 +166,7 @@ fn serve(listener: TcpListener, shared: Arc<Shared>) -> std::io::Result<Server> 
         App::new()
             .app_data(web::Data::from(shared.clone()))
             .app_data(web::PayloadConfig::new(MAX_REQUEST_BYTES))
-            .default_service(web::to(answer))
+            .default_service(web::to(serve_request))
     };
     let server = HttpServer::new(app)
         .workers(WORKERS)
@@ -188,7 +181,7 @@ fn serve(listener: TcpListener, shared: Arc<Shared>) -> std::io::Result<Server> 
     Ok(server.run())
 }
 
-/// One SDK has the path after another slash, and twice in a GET.
+/// One official SDK adds a leading slash, and repeats the path in GET requests.
 fn is_api(path: &str) -> bool {
     path.replace(DEFAULT_PATH, "").chars().all(|c| c == '/')
 }
@@ -202,8 +195,8 @@ impl Peer {
         Some(Self(stream.as_fd().try_clone_to_owned().ok()?.into()))
     }
 
-    /// A message that it got now would wait for its visibility time-out.
-    fn has_gone(&self) -> bool {
+    /// A message delivered to a disconnected client would be stuck until its visibility timeout.
+    fn is_disconnected(&self) -> bool {
         match self.0.peek(&mut [0]) {
             Ok(bytes) => bytes == 0,
             Err(error) => error.kind() != std::io::ErrorKind::WouldBlock,
@@ -211,8 +204,12 @@ impl Peer {
     }
 }
 
-/// Application errors are answered with HTTP 200, as CMQ does.
-async fn answer(request: HttpRequest, body: web::Bytes, shared: web::Data<Shared>) -> HttpResponse {
+/// API errors use HTTP 200, as in CMQ.
+async fn serve_request(
+    request: HttpRequest,
+    body: web::Bytes,
+    shared: web::Data<Shared>,
+) -> HttpResponse {
     if !is_api(request.path()) {
         return HttpResponse::NotFound().finish();
     }
@@ -222,16 +219,16 @@ async fn answer(request: HttpRequest, body: web::Bytes, shared: web::Data<Shared
         _ => Parameters::from_urlencoded(&body),
     };
     let fault = shared.faults.take(parameters.get("Action").unwrap_or(""));
-    if let Some(fault) = fault.clone().filter(|fault| !fault.lets_through()) {
-        return faults::commit(fault, String::new()).await;
+    if let Some(fault) = fault.clone().filter(|fault| !fault.executes_request()) {
+        return faults::respond(fault, String::new()).await;
     }
-    let answer = match handle(&request, &parameters, &shared).await {
+    let response = match handle(&request, &parameters, &shared).await {
         Ok(fields) => success(&request_id, fields),
         Err(refusal) => refusal.to_json(&request_id).to_string(),
     };
     match fault {
-        Some(fault) => faults::commit(fault, answer).await,
-        None => HttpResponse::Ok().content_type("application/json").body(answer),
+        Some(fault) => faults::respond(fault, response).await,
+        None => HttpResponse::Ok().content_type("application/json").body(response),
     }
 }
 
@@ -239,13 +236,13 @@ async fn handle(
     request: &HttpRequest,
     parameters: &Parameters,
     shared: &Shared,
-) -> Result<Fields, Refusal> {
+) -> Result<Fields, ApiError> {
     let method = request.method().as_str();
     if !matches!(method, "GET" | "POST") {
         let text = format!("unexpected http {method} only GET or POST is supported");
-        return Err(Refusal::parameters(10410, text));
+        return Err(ApiError::parameters(10410, text));
     }
-    let action = parameters.get("Action").ok_or_else(|| Refusal::missing("Action"))?;
+    let action = parameters.get("Action").ok_or_else(|| ApiError::missing("Action"))?;
     let credentials = shared.credentials.lock().unwrap_or_else(PoisonError::into_inner).clone();
     if let Some(credentials) = credentials {
         authenticate(request, parameters, &credentials, shared.now())?;
@@ -267,16 +264,16 @@ fn authenticate(
     parameters: &Parameters,
     credentials: &Credentials,
     now: UnixMillis,
-) -> Result<(), Refusal> {
+) -> Result<(), ApiError> {
     if parameters.get("SecretId") != Some(credentials.secret_id.as_str()) {
-        return Err(Refusal::authentication("the secret id is not known"));
+        return Err(ApiError::authentication("unknown secret id"));
     }
     let timestamp = parameters.get("Timestamp").and_then(|text| text.parse::<u64>().ok());
     if timestamp.is_none_or(|time| time.abs_diff(now / 1_000) > MAX_CLOCK_SKEW_SECONDS) {
-        return Err(Refusal::authentication("the timestamp is missing or too far from now"));
+        return Err(ApiError::authentication("the timestamp is missing or too far from now"));
     }
     if credentials.token() != parameters.get("Token") {
-        return Err(Refusal::authentication("the token is not right"));
+        return Err(ApiError::authentication("invalid token"));
     }
     let host = request.headers().get("host").and_then(|host| host.to_str().ok()).unwrap_or("");
     let is_signed_for = |path| {
@@ -285,26 +282,26 @@ fn authenticate(
     };
     match is_signed_for(request.path()) || is_signed_for(DEFAULT_PATH) {
         true => Ok(()),
-        false => Err(Refusal::authentication("the signature is not right")),
+        false => Err(ApiError::authentication("invalid signature")),
     }
 }
 
-/// Answers as soon as there is a message, or when the wait is over.
+/// Responds when a message arrives or the wait time ends.
 async fn long_poll(
     shared: &Shared,
     receive: &ReceiveRequest,
     client: Option<&Peer>,
-) -> Result<Fields, Refusal> {
+) -> Result<Fields, ApiError> {
     let arrivals = shared.arrivals(&receive.queue);
     let wait = Duration::from_secs(receive.polling_wait_seconds.into());
     let deadline = Instant::now() + wait;
     loop {
         let arrival = arrivals.notified();
         tokio::pin!(arrival);
-        // Registered before looking, so that no message slips in between.
+        // Register before checking the queue, so that no notification is missed.
         arrival.as_mut().enable();
-        if client.is_some_and(Peer::has_gone) {
-            return Err(Refusal::no_message());
+        if client.is_some_and(Peer::is_disconnected) {
+            return Err(ApiError::no_message());
         }
         let now = shared.now();
         let next_wake = {
@@ -315,7 +312,7 @@ async fn long_poll(
             broker.queue(&receive.queue)?.queue.next_wake()
         };
         if Instant::now() >= deadline {
-            return Err(Refusal::no_message());
+            return Err(ApiError::no_message());
         }
         let until_wake = next_wake.map(|at| Duration::from_millis(at.saturating_sub(now).max(1)));
         let wake = until_wake.map_or(deadline, |wait| deadline.min(Instant::now() + wait));

@@ -1,14 +1,14 @@
-//! A CMQ emulator: [`queue`] is a pure state machine that is handed the time, [`broker`] keeps the
-//! queues and topics, `actions` speaks the protocol's parameters and answers, and `http` serves
-//! them. Everything is in memory.
+//! An in-memory CMQ server for development, drills and tests.
 
 mod actions;
-mod answer;
 pub mod broker;
 mod faults;
 mod http;
 pub mod queue;
+mod response;
+mod spec;
 
-pub use broker::{Broker, QueueSpec, Subscription, TopicSpec};
+pub use broker::{Broker, Subscription};
 pub use faults::Fault;
 pub use http::{Emulator, EmulatorOptions};
+pub use spec::{QueueSpec, TopicSpec};

@@ -1,8 +1,7 @@
-//! One queue as a pure state machine: no I/O, no clock. Each call is handed the time, in
-//! milliseconds since the Unix epoch, which must not run backwards.
+//! One queue as a state machine without I/O. The caller supplies the time, which must be monotonic.
 //!
 //! Semantics follow the TDMQ for CMQ documentation (product 1111): a received message is invisible
-//! for the visibility time-out, only the handle of its latest receive deletes it, and a message that
+//! for the visibility timeout, only the handle of its latest receive deletes it, and a message that
 //! is not deleted within the maximum unacknowledged time is acknowledged by the server itself.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
@@ -10,10 +9,10 @@ use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 /// Milliseconds since the Unix epoch.
 pub type UnixMillis = u64;
 
-/// Most messages of a queue that may be invisible at a time (documentation, product 1111).
+/// Limit on a queue's invisible messages (documentation of product 1111).
 pub const MAX_INVISIBLE_MESSAGES: usize = 100_000;
 
-/// What a queue is set to. Ranges are checked by [`Attributes::check`].
+/// Queue settings. [`Attributes::check`] validates the ranges.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Attributes {
     /// Default long poll in seconds, 0 to 30.
@@ -25,12 +24,12 @@ pub struct Attributes {
     /// Maximum unacknowledged time in seconds, 30 to 1,296,000. On the wire it is
     /// `msgRetentionSeconds`; TDMQ allows 43,200 at most, the Python SDK's default is 345,600.
     pub max_unacked_seconds: u32,
-    /// How long deleted messages can be rewound to, in seconds, 0 (off) to 1,296,000.
+    /// The rewind window for deleted messages, in seconds, 0 (off) to 1,296,000.
     pub rewind_seconds: u32,
-    /// Most bytes of the bodies that are sent in one request. The documentation says 64 KB on one page and 1 MB on
-    /// another; no action tells or sets it.
+    /// Limit on the total body size of one send request. The documentation says 64 KB on one page
+    /// and 1 MB on another. No action reads or sets this limit.
     pub max_batch_bytes: u32,
-    /// Most messages that the queue holds.
+    /// The queue's capacity.
     pub max_messages: u32,
 }
 
@@ -66,57 +65,45 @@ impl Attributes {
     }
 }
 
-/// A message was not taken.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum SendError {
-    /// The body is longer than the queue's `maxMsgSize`.
     #[error("message body is longer than maxMsgSize")]
     BodyTooLong,
-    /// The body is empty.
     #[error("message body is empty")]
     BodyEmpty,
-    /// The queue holds as many messages as it may.
     #[error("the queue is full")]
     QueueFull,
 }
 
-/// A handle deletes nothing: it never existed, its message was received again, became visible again,
-/// or is gone.
+/// The handle is unknown, or its message was deleted, redelivered or became visible again.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("the receipt handle is invalid or has expired")]
-pub struct DeadHandle;
+pub struct InvalidHandle;
 
-/// What one receive hands out.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Received {
     /// The same over redeliveries.
     pub message_id: String,
-    /// The body as it was sent.
     pub body: Vec<u8>,
-    /// The handle of this receive.
     pub receipt_handle: String,
-    /// When it was sent.
     pub sent_at: UnixMillis,
-    /// When it was first received.
     pub first_received_at: UnixMillis,
-    /// When it becomes visible again.
     pub next_visible_at: UnixMillis,
-    /// How often it was received, this time included.
+    /// The number of deliveries, including this one.
     pub receive_count: u32,
 }
 
-/// How many messages are in which state.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Counts {
     /// Can be received now.
     pub active: usize,
     /// Received and neither deleted nor visible again.
     pub inactive: usize,
-    /// Sent with a delay that is not over.
+    /// Sent with a delay that has not elapsed.
     pub delayed: usize,
-    /// Deleted, but can be rewound to.
+    /// Deleted, but still within the rewind window.
     pub rewindable: usize,
-    /// Acknowledged by the server itself since the queue was made, that is: lost to the consumer.
+    /// Messages that expired unconsumed since the queue was created.
     pub expired: u64,
 }
 
@@ -145,7 +132,6 @@ struct Acknowledged {
     message: Stored,
 }
 
-/// One queue.
 pub struct Queue {
     attributes: Attributes,
     messages: BTreeMap<Sequence, Stored>,
@@ -162,7 +148,6 @@ pub struct Queue {
 }
 
 impl Queue {
-    /// An empty queue.
     pub fn new(attributes: Attributes) -> Self {
         Self {
             attributes,
@@ -178,26 +163,22 @@ impl Queue {
         }
     }
 
-    /// What the queue is set to.
     pub fn attributes(&self) -> &Attributes {
         &self.attributes
     }
 
-    /// Sets the queue anew. A message that is invisible already keeps its time.
+    /// Replaces the settings. Messages that are already invisible keep their timeout.
     pub fn set_attributes(&mut self, attributes: Attributes) {
         self.attributes = attributes;
     }
 
-    /// Whether so many messages more can be sent.
-    pub fn has_room(&mut self, now: UnixMillis, count: usize) -> bool {
+    /// Whether the queue can hold `count` more messages.
+    pub fn has_capacity(&mut self, now: UnixMillis, count: usize) -> bool {
         self.advance(now);
         self.messages.len() + count <= self.attributes.max_messages as usize
     }
 
-    /// Takes a message in; it can be received `delay_seconds` later.
-    ///
-    /// # Errors
-    /// The body is empty or too long, or the queue is full.
+    /// Stores a message, which becomes visible after `delay_seconds`.
     pub fn send(
         &mut self,
         now: UnixMillis,
@@ -212,7 +193,7 @@ impl Queue {
         if body.len() > self.attributes.max_message_bytes as usize {
             return Err(SendError::BodyTooLong);
         }
-        if !self.has_room(now, 1) {
+        if !self.has_capacity(now, 1) {
             return Err(SendError::QueueFull);
         }
         let state = match delay_seconds {
@@ -236,17 +217,14 @@ impl Queue {
         self.advance(now);
         let room = MAX_INVISIBLE_MESSAGES.saturating_sub(self.handles.len());
         let sequences: Vec<_> = self.active.iter().copied().take(limit.min(room)).collect();
-        sequences.into_iter().map(|sequence| self.hand_out(now, sequence)).collect()
+        sequences.into_iter().map(|sequence| self.deliver(now, sequence)).collect()
     }
 
     /// Deletes the message whose latest receive gave `receipt_handle`.
-    ///
-    /// # Errors
-    /// The handle is dead.
-    pub fn delete(&mut self, now: UnixMillis, receipt_handle: &str) -> Result<(), DeadHandle> {
+    pub fn delete(&mut self, now: UnixMillis, receipt_handle: &str) -> Result<(), InvalidHandle> {
         self.advance(now);
-        let handle = parse_handle(receipt_handle).ok_or(DeadHandle)?;
-        let sequence = *self.handles.get(&handle).ok_or(DeadHandle)?;
+        let handle = parse_handle(receipt_handle).ok_or(InvalidHandle)?;
+        let sequence = *self.handles.get(&handle).ok_or(InvalidHandle)?;
         self.acknowledge(now, sequence);
         Ok(())
     }
@@ -266,7 +244,7 @@ impl Queue {
         count
     }
 
-    /// Lets time pass: what is due becomes active, expires, or leaves the rewind window.
+    /// Applies every delay, timeout and expiry that is due at `now`.
     pub fn advance(&mut self, now: UnixMillis) {
         self.expire(now);
         while let Some(&(until, sequence)) = self.waking.first().filter(|(until, _)| *until <= now)
@@ -285,12 +263,11 @@ impl Queue {
         }
     }
 
-    /// When [`Self::advance`] next has something to do for a waiting receiver.
+    /// When the next delayed or invisible message becomes visible.
     pub fn next_wake(&self) -> Option<UnixMillis> {
         self.waking.first().map(|(until, _)| *until)
     }
 
-    /// How many messages are in which state.
     pub fn counts(&mut self, now: UnixMillis) -> Counts {
         self.advance(now);
         let active = self.active.len();
@@ -322,7 +299,7 @@ impl Queue {
         self.messages.insert(sequence, message);
     }
 
-    fn hand_out(&mut self, now: UnixMillis, sequence: Sequence) -> Received {
+    fn deliver(&mut self, now: UnixMillis, sequence: Sequence) -> Received {
         let handle = self.next_handle;
         self.next_handle += 1;
         let until = now + seconds(self.attributes.visibility_timeout_seconds);
@@ -375,7 +352,7 @@ fn seconds(seconds: u32) -> UnixMillis {
     UnixMillis::from(seconds) * 1_000
 }
 
-/// Handles use each kind of sign that the SDKs allow, so that clients are tried on them.
+/// Handles contain every punctuation character that the SDKs allow, to test clients' escaping.
 fn format_handle(handle: u64, message_id: &str) -> String {
     format!("{handle}:{message_id}#%_")
 }

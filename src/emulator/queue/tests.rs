@@ -35,14 +35,14 @@ fn an_undeleted_message_comes_again_and_its_old_handle_is_dead() {
     send(&mut queue, START, "a");
     let first = queue.receive(START, 1).remove(0);
     assert_eq!(first.next_visible_at, START + 5_000);
-    assert_eq!(queue.delete(START + 5_000, &first.receipt_handle), Err(DeadHandle));
+    assert_eq!(queue.delete(START + 5_000, &first.receipt_handle), Err(InvalidHandle));
     let second = queue.receive(START + 5_000, 1).remove(0);
     assert_eq!(second.message_id, "a");
     assert_eq!((second.receive_count, second.first_received_at), (2, START));
     assert_ne!(second.receipt_handle, first.receipt_handle);
-    assert_eq!(queue.delete(START + 5_001, &first.receipt_handle), Err(DeadHandle));
+    assert_eq!(queue.delete(START + 5_001, &first.receipt_handle), Err(InvalidHandle));
     assert_eq!(queue.delete(START + 5_001, &second.receipt_handle), Ok(()));
-    assert_eq!(queue.delete(START + 5_002, &second.receipt_handle), Err(DeadHandle));
+    assert_eq!(queue.delete(START + 5_002, &second.receipt_handle), Err(InvalidHandle));
     assert_eq!(queue.receive(START + 60_000, 1), []);
 }
 
@@ -59,12 +59,12 @@ fn a_delay_hides_a_message_and_counts_towards_its_unacknowledged_time() {
 }
 
 #[test]
-fn what_stays_undeleted_for_the_maximum_unacknowledged_time_is_gone() {
+fn messages_expire_after_the_maximum_unacknowledged_time() {
     let mut queue = queue(|attributes| attributes.max_unacked_seconds = 30);
     send(&mut queue, START, "a");
     let handle = queue.receive(START + 29_000, 1).remove(0).receipt_handle;
     assert_eq!(queue.counts(START + 29_999).inactive, 1);
-    assert_eq!(queue.delete(START + 30_000, &handle), Err(DeadHandle));
+    assert_eq!(queue.delete(START + 30_000, &handle), Err(InvalidHandle));
     assert_eq!(queue.counts(START + 30_000), Counts { expired: 1, ..Counts::default() });
 }
 
@@ -166,7 +166,7 @@ fn step() -> impl Strategy<Value = Step> {
 
 proptest! {
     #[test]
-    fn any_run_of_steps_ends_as_in_the_naive_queue(steps in prop::collection::vec(step(), 1..120)) {
+    fn matches_the_naive_queue(steps in prop::collection::vec(step(), 1..120)) {
         let mut queue = queue(|attributes| {
             attributes.visibility_timeout_seconds = 3;
             attributes.max_unacked_seconds = 30;
@@ -202,7 +202,7 @@ proptest! {
                     let handle = &handles[nth_handle];
                     let alive = |m: &&mut NaiveMessage| !m.gone && m.handle.as_ref() == Some(handle);
                     let message = naive.messages.iter_mut().find(alive);
-                    let expected = message.map(|m| m.gone = true).ok_or(DeadHandle);
+                    let expected = message.map(|m| m.gone = true).ok_or(InvalidHandle);
                     prop_assert_eq!(queue.delete(now, handle), expected);
                 }
                 Step::Delete { .. } => {}

@@ -1,4 +1,4 @@
-//! Answers in the protocol's own form.
+//! Builds responses in CMQ's wire format.
 
 use serde::Serialize;
 use serde_json::value::RawValue;
@@ -8,15 +8,15 @@ use super::broker::BrokerError;
 use super::queue::{Received, SendError};
 use crate::cmq::{ApiErrorCode, ArrayError, body_to_json};
 
-/// A refusal: code, module code where the documentation names one, and text.
+/// An API error. `module` is the module code, if Tencent documents one.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Refusal {
+pub struct ApiError {
     pub code: i64,
     pub module: Option<u32>,
     pub text: String,
 }
 
-impl Refusal {
+impl ApiError {
     /// A refusal of the request's parameters; module codes as in the documentation's table of
     /// common error codes (product 1496).
     pub fn parameters(module: u32, text: impl Into<String>) -> Self {
@@ -45,12 +45,12 @@ impl Refusal {
     }
 
     pub fn batch_too_large() -> Self {
-        let text = "the messages of a request are too large together".into();
+        let text = "the batch exceeds the size limit".into();
         Self { code: ApiErrorCode::BATCH_TOO_LARGE, module: Some(10300), text }
     }
 
     /// Which code an invalid handle gets is not documented; 4000 is this emulator's choice.
-    pub fn dead_handle() -> Self {
+    pub fn invalid_handle() -> Self {
         Self::parameters(10110, "the receipt handle is invalid or has expired")
     }
 
@@ -66,7 +66,7 @@ impl Refusal {
     }
 }
 
-impl From<ArrayError> for Refusal {
+impl From<ArrayError> for ApiError {
     fn from(error: ArrayError) -> Self {
         let module = match &error {
             ArrayError::Missing(_) => 10390,
@@ -79,7 +79,7 @@ impl From<ArrayError> for Refusal {
     }
 }
 
-impl From<BrokerError> for Refusal {
+impl From<BrokerError> for ApiError {
     fn from(error: BrokerError) -> Self {
         let text = error.to_string();
         match error {

@@ -1,4 +1,4 @@
-//! What the bytes of an answer say. No I/O, and any bytes at all end in an answer or in an error.
+//! Parses CMQ responses. Does no I/O and never panics, whatever the input.
 
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
@@ -7,27 +7,19 @@ use serde_json::value::RawValue;
 use super::body::escape_invalid;
 use super::{ApiErrorCode, DeleteFailure, Message};
 
-/// How much of a foreign answer an error shows.
+/// How many characters of an invalid response an error quotes.
 const EXCERPT_CHARS: usize = 120;
 
-/// Why an answer does not hold what was asked for.
+/// Why a response does not contain the requested result.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum AnswerError {
-    /// HTML, cut-off JSON, a field missing: not CMQ's. Says what is wrong, with an excerpt.
-    Foreign(String),
+pub enum ResponseError {
+    /// Not a CMQ response: HTML, truncated JSON or a missing field. Includes an excerpt.
+    Invalid(String),
     /// CMQ refused the request.
-    Refused {
-        /// The answer's `code`.
-        code: i64,
-        /// The answer's `message`.
-        message: String,
-        /// The answer's `requestId`.
-        request_id: String,
-    },
+    Refused { code: i64, message: String, request_id: String },
 }
 
-/// What reading an answer gives.
-pub type Answer<T> = Result<T, AnswerError>;
+pub type Parsed<T> = Result<T, ResponseError>;
 
 #[derive(Deserialize)]
 struct Head {
@@ -70,46 +62,31 @@ struct Route {
     addr: Vec<String>,
 }
 
-/// Of an action that returns nothing.
-///
-/// # Errors
-/// The answer is not CMQ's, or a refusal.
-pub fn done(bytes: &[u8]) -> Answer<()> {
+/// Checks the response of an action that returns no data.
+pub fn done(bytes: &[u8]) -> Parsed<()> {
     head(bytes)?.success()
 }
 
 /// The message id of SendMessage and PublishMessage.
-///
-/// # Errors
-/// The answer is not CMQ's, or a refusal.
-pub fn sent(bytes: &[u8]) -> Answer<String> {
+pub fn sent(bytes: &[u8]) -> Parsed<String> {
     successful::<Sent>(bytes).map(|sent| sent.msg_id)
 }
 
 /// The message ids of BatchSendMessage and BatchPublishMessage.
-///
-/// # Errors
-/// The answer is not CMQ's, or a refusal.
-pub fn sent_list(bytes: &[u8]) -> Answer<Vec<String>> {
+pub fn sent_list(bytes: &[u8]) -> Parsed<Vec<String>> {
     let sent: SentList = successful(bytes)?;
     Ok(sent.msg_list.into_iter().map(|message| message.msg_id).collect())
 }
 
-/// The message of ReceiveMessage; none where the long poll ended without one.
-///
-/// # Errors
-/// The answer is not CMQ's, or a refusal.
-pub fn received(bytes: &[u8]) -> Answer<Option<Message>> {
+/// The message of ReceiveMessage, or `None` if the long poll timed out.
+pub fn received(bytes: &[u8]) -> Parsed<Option<Message>> {
     Ok(or_no_message(successful(bytes).map(Some))?.map(Message::identified))
 }
 
 /// The messages of BatchReceiveMessage. An entry with neither body nor handle is skipped.
-///
-/// # Errors
-/// The answer is not CMQ's, or a refusal.
-pub fn received_list(bytes: &[u8]) -> Answer<Vec<Message>> {
+pub fn received_list(bytes: &[u8]) -> Parsed<Vec<Message>> {
     let text = escape_invalid(bytes);
-    // Read at once: nearly all that comes from a queue comes here.
+    // This is the hot path, so the code and the list are parsed in one pass.
     let ReceivedList { code, msg_info_list } = read(bytes, &text)?;
     if code != ApiErrorCode::SUCCESS {
         return or_no_message(Err(head(bytes)?.refusal()));
@@ -132,14 +109,11 @@ pub fn received_list(bytes: &[u8]) -> Answer<Vec<Message>> {
 }
 
 /// The handles that BatchDeleteMessage could not delete.
-///
-/// # Errors
-/// The answer is not CMQ's, or a refusal as a whole.
-pub fn deleted_list(bytes: &[u8]) -> Answer<Vec<DeleteFailure>> {
+pub fn deleted_list(bytes: &[u8]) -> Parsed<Vec<DeleteFailure>> {
     let head = head(bytes)?;
-    let failures = || -> Answer<Vec<DeleteFailure>> {
+    let failures = || -> Parsed<Vec<DeleteFailure>> {
         let entries = parse::<ErrorList>(bytes)?.error_list.unwrap_or_default();
-        // One that cannot be read names no handle; if its message was not deleted, it comes again.
+        // Skipping an unreadable entry is safe: a message that was not deleted is redelivered.
         Ok(entries.iter().filter_map(|entry| serde_json::from_str(entry.get()).ok()).collect())
     };
     match head.code {
@@ -155,14 +129,11 @@ pub fn deleted_list(bytes: &[u8]) -> Answer<Vec<DeleteFailure>> {
 }
 
 /// The addresses of QueryQueueRoute.
-///
-/// # Errors
-/// The answer is not CMQ's, or a refusal.
-pub fn route(bytes: &[u8]) -> Answer<Vec<String>> {
+pub fn route(bytes: &[u8]) -> Parsed<Vec<String>> {
     successful::<Route>(bytes).map(|route| route.addr)
 }
 
-/// The beginning of what somebody answered, to show in an error: up to the first body, which is nobody's business.
+/// The start of a response, for errors. Stops before the first body, which may be sensitive.
 pub(super) fn excerpt(bytes: &[u8]) -> String {
     let text = String::from_utf8_lossy(bytes);
     let before = text.split("\"msgBody\"").next().unwrap_or_default();
@@ -170,15 +141,15 @@ pub(super) fn excerpt(bytes: &[u8]) -> String {
 }
 
 impl Head {
-    fn success(self) -> Answer<()> {
+    fn success(self) -> Parsed<()> {
         match self.code {
             ApiErrorCode::SUCCESS => Ok(()),
             _ => Err(self.refusal()),
         }
     }
 
-    fn refusal(self) -> AnswerError {
-        AnswerError::Refused {
+    fn refusal(self) -> ResponseError {
+        ResponseError::Refused {
             code: self.code,
             message: self.message.unwrap_or_default(),
             request_id: self.request_id.unwrap_or_default(),
@@ -186,33 +157,33 @@ impl Head {
     }
 }
 
-fn head(bytes: &[u8]) -> Answer<Head> {
+fn head(bytes: &[u8]) -> Parsed<Head> {
     parse(bytes)
 }
 
-fn successful<T: DeserializeOwned>(bytes: &[u8]) -> Answer<T> {
+fn successful<T: DeserializeOwned>(bytes: &[u8]) -> Parsed<T> {
     head(bytes)?.success()?;
     read(bytes, &escape_invalid(bytes))
 }
 
-fn parse<T: DeserializeOwned>(bytes: &[u8]) -> Answer<T> {
+fn parse<T: DeserializeOwned>(bytes: &[u8]) -> Parsed<T> {
     read(bytes, &String::from_utf8_lossy(bytes))
 }
 
-fn read<'a, T: Deserialize<'a>>(bytes: &[u8], text: &'a str) -> Answer<T> {
+fn read<'a, T: Deserialize<'a>>(bytes: &[u8], text: &'a str) -> Parsed<T> {
     serde_json::from_str(text)
-        .map_err(|error| AnswerError::Foreign(format!("{error} in {:?}", excerpt(bytes))))
+        .map_err(|error| ResponseError::Invalid(format!("{error} in {:?}", excerpt(bytes))))
 }
 
-fn or_no_message<T: Default>(answer: Answer<T>) -> Answer<T> {
-    match answer {
+fn or_no_message<T: Default>(response: Parsed<T>) -> Parsed<T> {
+    match response {
         // The outer code may be a general one.
-        Err(AnswerError::Refused { code, message, .. })
+        Err(ResponseError::Refused { code, message, .. })
             if code == ApiErrorCode::NO_MESSAGE || message.contains("(10200)") =>
         {
             Ok(T::default())
         }
-        answer => answer,
+        response => response,
     }
 }
 
@@ -229,13 +200,13 @@ mod tests {
             (r#"{"event_id": "e"}"#, r#"{"event_id": "e"}"#),
         ];
         for (sent, read) in odd {
-            let answer = format!(
+            let response = format!(
                 r#"{{"code":0,"msgInfoList":[
                     {{"msgId":"1","receiptHandle":"h1","msgBody":{sent}}},
                     {{"msgId":"2","receiptHandle":"h2","msgBody":"\u0041"}},
                     {{"msgId":"3","receiptHandle":"h3"}}]}}"#
             );
-            let messages = received_list(answer.as_bytes()).unwrap();
+            let messages = received_list(response.as_bytes()).unwrap();
             let bodies: Vec<&str> =
                 messages.iter().map(|m| str::from_utf8(&m.msg_body).unwrap()).collect();
             assert_eq!(bodies, [read, "A", ""]);
@@ -243,23 +214,23 @@ mod tests {
     }
 
     #[test]
-    fn an_entry_that_cannot_be_read_costs_itself_alone() {
+    fn only_the_unreadable_entry_is_skipped() {
         let good = r#"{"msgId":"1","receiptHandle":"h1","msgBody":"a"}"#;
         for odd in ["null", "7", "{}", r#"{"msgId":"2"}"#, good] {
-            let answer = format!(r#"{{"code":0,"msgInfoList":[{odd},{good}]}}"#);
-            let messages = received_list(answer.as_bytes()).unwrap();
+            let response = format!(r#"{{"code":0,"msgInfoList":[{odd},{good}]}}"#);
+            let messages = received_list(response.as_bytes()).unwrap();
             assert_eq!(
                 messages.iter().map(|m| str::from_utf8(&m.msg_body).unwrap()).collect::<Vec<_>>(),
                 ["a"],
                 "{odd}"
             );
         }
-        let mut answer =
+        let mut response =
             format!(r#"{{"code":0,"msgInfoList":[{good},{}]}}"#, good.replace("h1", "h2"));
-        assert_eq!(received_list(answer.as_bytes()).unwrap().len(), 2);
-        // A byte that is no UTF-8 in the first body.
-        let at = answer.find("\"a\"").unwrap() + 1;
-        let mut bytes = std::mem::take(&mut answer).into_bytes();
+        assert_eq!(received_list(response.as_bytes()).unwrap().len(), 2);
+        // Put a byte that is invalid UTF-8 into the first body.
+        let at = response.find("\"a\"").unwrap() + 1;
+        let mut bytes = std::mem::take(&mut response).into_bytes();
         bytes[at] = 0xff;
         let messages = received_list(&bytes).unwrap();
         assert_eq!(
@@ -276,7 +247,7 @@ mod tests {
         assert!(error.contains("msgInfoList") && !error.contains("secret"), "{error}");
     }
 
-    /// They would be taken for one message that came again, and one of them forgotten.
+    /// Otherwise the second message would be dropped as a redelivery of the first.
     #[test]
     fn messages_without_an_id_are_told_apart_by_their_bodies() {
         let entry = |handle: u8, body: &str| {
@@ -294,7 +265,7 @@ mod tests {
         let none = br#"{"code":7000,"message":"(10200)no message"}"#;
         assert_eq!(received(none), Ok(None));
         assert_eq!(received_list(none), Ok(Vec::new()));
-        assert!(matches!(done(none), Err(AnswerError::Refused { code: 7000, .. })));
+        assert!(matches!(done(none), Err(ResponseError::Refused { code: 7000, .. })));
     }
 
     #[test]
@@ -313,7 +284,7 @@ mod tests {
             (4430, 1)
         );
         for (code, list) in [(6010, ""), (6020, ""), (4440, one)] {
-            assert!(matches!(failed(code, list), Err(AnswerError::Refused { .. })), "{code}");
+            assert!(matches!(failed(code, list), Err(ResponseError::Refused { .. })), "{code}");
         }
     }
 }
