@@ -1,4 +1,4 @@
-//! `hapax new`: what it writes compiles, passes its tests and runs, as it stands.
+//! `hapax new`: the generated project compiles, passes its tests and runs without edits.
 
 use std::path::Path;
 use std::process::Command;
@@ -11,7 +11,7 @@ fn a_new_program_passes_its_tests_and_runs() {
     let (code, output, errors) = run(hapax().args(["new", "points"]).current_dir(folder.path()));
     assert_eq!((code, errors.as_str()), (0, ""), "{output}");
     let program = folder.path().join("points");
-    // With the versions, the features, the profile and the folder of this build, so that nothing is fetched, and little built.
+    // Reuse this build's versions, features, profile and target directory to avoid a rebuild.
     std::fs::copy("Cargo.lock", program.join("Cargo.lock")).unwrap();
     let ours = std::fs::read_to_string("Cargo.toml").unwrap();
     let tests_need = &ours[ours.find("[dev-dependencies]").unwrap()..ours.find("[[bin]]").unwrap()];
@@ -21,6 +21,7 @@ fn a_new_program_passes_its_tests_and_runs() {
     let profile = [
         "profile.dev.debug='line-tables-only'",
         "profile.dev.package.'*'.opt-level=1",
+        "profile.dev.package.sqlparser.opt-level=0",
         "profile.dev.package.hapax.opt-level=0",
     ];
     let target = Path::new(env!("CARGO_BIN_EXE_hapax")).ancestors().nth(2).unwrap();
@@ -42,7 +43,7 @@ fn a_new_program_passes_its_tests_and_runs() {
             command.args(arguments).current_dir(&program);
             command
         };
-        // Not the port of the configuration, which may be in use.
+        // The configured port may be in use.
         let file = program.join("hapax.toml");
         let port = free_port();
         let text = std::fs::read_to_string(&file).unwrap().replace("19324", &port.to_string());
