@@ -1,53 +1,19 @@
-//! All tests that need more than one module of hapax: real databases, the emulator, processes.
-//! `tests/run` starts the servers they need; the file `common/mod.rs` has what they share.
+//! Integration tests with real databases, the emulator and hapax processes.
+//! `tests/run` starts the database servers.
 
 mod common;
 
 mod admin;
-mod alerts;
-mod carry_over;
+mod appliers;
 mod cli;
+mod cmq;
 mod compatibility;
-mod connections;
-mod contention;
-mod conversions;
-mod credentials;
-mod database_errors;
-mod declared;
+mod delivery;
 mod documentation;
-mod drill;
-mod embedding;
-mod emulator;
-mod encryption;
-mod envelope;
-mod escaping;
-mod event_files;
-mod examples;
-mod fuzzing;
-mod galera;
-mod held;
-mod held_text;
-mod init;
+mod faults;
+mod library;
+mod messages;
 mod model;
-mod mysql_settings;
-mod network;
 mod new;
-mod once;
-mod outage;
 mod outbox;
-mod outbox_model;
-mod page;
-mod pipeline;
-mod proxy;
-mod rescue;
-mod response_entries;
-mod retention;
-mod sdk;
-mod sql_analysis;
 mod store;
-mod storm;
-mod supervision;
-mod test_kit;
-mod time_formats;
-mod time_zones;
-mod traces;

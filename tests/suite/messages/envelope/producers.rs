@@ -14,7 +14,7 @@ crate::on_each_database!(
 
 /// The schema and configuration under a heading.
 fn recipe(title: &str) -> (&'static str, &'static str) {
-    let page = include_str!("../../../docs/producers.md");
+    let page = include_str!("../../../../docs/producers.md");
     let section = page.split_once(&format!("\n## {title}\n")).unwrap().1;
     let block = |start| section.split_once(start).unwrap().1.split_once("```").unwrap().0;
     (block("```sql\n"), block("```toml\n"))

@@ -98,7 +98,7 @@ impl Collected {
     }
 }
 
-const RULES: &str = include_str!("../../deploy/alerts.yml");
+const RULES: &str = include_str!("../../../deploy/alerts.yml");
 
 const WORLD: &str = r#"
     max_unacked = "30s"

@@ -2,9 +2,9 @@
 
 #![allow(dead_code, reason = "nobody calls their `main`")]
 
-#[path = "../../examples/inventory.rs"]
+#[path = "../../../examples/inventory.rs"]
 mod inventory;
-#[path = "../../examples/orders.rs"]
+#[path = "../../../examples/orders.rs"]
 mod orders;
-#[path = "../../examples/within_axum.rs"]
+#[path = "../../../examples/within_axum.rs"]
 pub mod within_axum;

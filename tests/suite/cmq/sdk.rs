@@ -19,7 +19,7 @@ async fn sdk(endpoint: &str, arguments: &[&str]) -> String {
         .expect("TEST_PYTHON is not set: run the tests with tests/run, which installs the SDK");
     let folder = tempfile::tempdir().unwrap();
     let script = folder.path().join("sdk_client.py");
-    std::fs::write(&script, include_str!("../sdk/sdk_client.py")).unwrap();
+    std::fs::write(&script, include_str!("../../sdk/sdk_client.py")).unwrap();
     let mut command = Command::new(python);
     command.arg(script).args([endpoint, SECRET_ID, SECRET_KEY]).args(arguments);
     let run = move || {

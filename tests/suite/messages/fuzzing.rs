@@ -7,7 +7,7 @@ use crate::common::random;
 use rand::Rng;
 use rand::rngs::StdRng;
 
-#[path = "../../fuzz/targets/mod.rs"]
+#[path = "../../../fuzz/targets/mod.rs"]
 mod targets;
 
 const INPUTS: usize = 20_000;

@@ -14,7 +14,7 @@ use crate::common::{
     DEADLINE, Database, Kind, POINTS_APPLIER, block_on, client, config_text, emulator, eventually,
     parse_config, points, send_all,
 };
-use crate::examples::within_axum::serve;
+use super::examples::within_axum::serve;
 
 crate::on_each_database!(the_programs_migrations_are_apart_from_those_of_hapax);
 

@@ -1,0 +1,5 @@
+//! Parsing message bodies into events.
+
+mod envelope;
+mod fuzzing;
+mod time_formats;

@@ -1,0 +1,3 @@
+//! Messages that appliers emit take effect once at each target.
+
+mod relay;
