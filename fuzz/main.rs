@@ -1,4 +1,4 @@
-//! The target that the variable `TARGET` names, for libFuzzer.
+//! The libFuzzer entry point. The environment variable `TARGET` selects the fuzz target.
 #![no_main]
 
 mod targets;
@@ -9,8 +9,8 @@ use libfuzzer_sys::fuzz_target;
 use targets::{TARGETS, Target};
 
 static TARGET: LazyLock<Target> = LazyLock::new(|| {
-    let name = std::env::var("TARGET").expect("TARGET names what is tried");
-    TARGETS.iter().find(|(known, _)| *known == name).expect("there is such a target").1
+    let name = std::env::var("TARGET").expect("set TARGET to the name of a fuzz target");
+    TARGETS.iter().find(|(known, _)| *known == name).expect("unknown fuzz target in TARGET").1
 });
 
 fuzz_target!(|bytes: &[u8]| TARGET(bytes));

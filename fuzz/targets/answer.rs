@@ -1,4 +1,4 @@
-//! The bytes of an answer, to every action: an answer or an error, and what was read can be told again.
+//! Parsing a CMQ response never panics, and parsed messages survive a serialization round trip.
 
 use hapax::cmq::answer;
 
@@ -11,6 +11,6 @@ pub fn answer(bytes: &[u8]) {
     let _ = answer::deleted_list(bytes);
     let Ok(messages) = answer::received_list(bytes) else { return };
     let list = serde_json::to_string(&messages).unwrap();
-    let told = format!(r#"{{"code":0,"msgInfoList":{list}}}"#);
-    assert_eq!(answer::received_list(told.as_bytes()), Ok(messages));
+    let serialized = format!(r#"{{"code":0,"msgInfoList":{list}}}"#);
+    assert_eq!(answer::received_list(serialized.as_bytes()), Ok(messages));
 }

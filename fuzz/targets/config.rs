@@ -1,10 +1,10 @@
-//! A configuration file and a variable: a configuration, or problems that name the file.
+//! Any configuration file either parses or yields an error that names the file.
 
 use std::path::Path;
 
 use hapax::config::Config;
 
-/// The value of each variable, and the file.
+/// The first line is the value of every environment variable, and the rest is the file.
 pub fn config(text: &str) {
     let Some((value, file)) = text.split_once('\n') else { return };
     let variable = |_: &str| Some(value.to_owned());

@@ -1,36 +1,37 @@
-//! Two JSON texts: one digest exactly if they mean the same, by a comparison of its own.
+//! Two JSON documents have the same digest if and only if an independent comparison finds them
+//! equal.
 
 use std::collections::BTreeMap;
 
 use hapax::event::Digest;
 use hapax::event::json::{self, Json, Node};
 
-/// What a text means, without a canonical form.
+/// A JSON value that is compared without using hapax's canonical form.
 #[derive(PartialEq, Eq)]
-enum Meaning {
+enum Normalized {
     Null,
     Bool(bool),
     Number { negative: bool, digits: Vec<u8>, exponent: i128 },
     String(String),
-    Array(Vec<Meaning>),
-    Object(BTreeMap<String, Meaning>),
+    Array(Vec<Normalized>),
+    Object(BTreeMap<String, Normalized>),
 }
 
-fn meaning(json: &Json<'_>) -> Meaning {
+fn normalize(json: &Json<'_>) -> Normalized {
     match &json.node {
-        Node::Null => Meaning::Null,
-        Node::Bool(value) => Meaning::Bool(*value),
+        Node::Null => Normalized::Null,
+        Node::Bool(value) => Normalized::Bool(*value),
         Node::Number(text) => number(text),
-        Node::String(text) => Meaning::String(text.to_string()),
-        Node::Array(elements) => Meaning::Array(elements.iter().map(meaning).collect()),
-        Node::Object(members) => Meaning::Object(
-            members.iter().map(|(key, json)| (key.to_string(), meaning(json))).collect(),
+        Node::String(text) => Normalized::String(text.to_string()),
+        Node::Array(elements) => Normalized::Array(elements.iter().map(normalize).collect()),
+        Node::Object(fields) => Normalized::Object(
+            fields.iter().map(|(key, json)| (key.to_string(), normalize(json))).collect(),
         ),
     }
 }
 
-/// Reads digit by digit, and takes the zeros away one by one.
-fn number(text: &str) -> Meaning {
+/// Normalizes a number in a deliberately naive way, by stripping leading and trailing zeros.
+fn number(text: &str) -> Normalized {
     let (mut digits, mut fraction, mut in_fraction) = (Vec::new(), 0, false);
     let mut exponent = 0;
     for (at, byte) in text.bytes().enumerate() {
@@ -55,24 +56,25 @@ fn number(text: &str) -> Meaning {
         digits.pop();
         exponent += 1;
     }
-    match digits.is_empty() {
-        true => Meaning::Number { negative: false, digits, exponent: 0 },
-        false => Meaning::Number { negative: text.starts_with('-'), digits, exponent },
+    if digits.is_empty() {
+        Normalized::Number { negative: false, digits, exponent: 0 }
+    } else {
+        Normalized::Number { negative: text.starts_with('-'), digits, exponent }
     }
 }
 
-/// A line, and the rest.
+/// The first line is one document, and the rest is the other.
 pub fn digest(texts: &str) {
     let Some((left, right)) = texts.split_once('\n') else { return };
     let parsed = (json::parse(left), json::parse(right));
     for (text, parsed) in [(left, &parsed.0), (right, &parsed.1)] {
         let is_json = serde_json::from_str::<serde::de::IgnoredAny>(text).is_ok();
-        assert!(is_json || parsed.is_err(), "read what is no JSON: {text:?}");
+        assert!(is_json || parsed.is_err(), "accepted invalid JSON: {text:?}");
     }
     let (Ok(left), Ok(right)) = parsed else { return };
     let (Ok(left_digest), Ok(right_digest)) = (Digest::of("t", &left), Digest::of("t", &right))
     else {
         return;
     };
-    assert_eq!(left_digest == right_digest, meaning(&left) == meaning(&right));
+    assert_eq!(left_digest == right_digest, normalize(&left) == normalize(&right));
 }

@@ -1,15 +1,15 @@
-//! What reads foreign bytes, and what must be true of it whatever they are. `scripts/fuzz` looks for inputs that break it, guided
-//! by coverage; the tests try some that are made at random.
+//! Invariants of the parsers that read untrusted input. `scripts/fuzz` runs these targets with
+//! coverage guidance, and the test suite runs them on random mutations.
 
 mod answer;
 mod body;
 mod config;
 mod digest;
 
-/// Panics where something is not as it must be.
+/// Panics if the input violates an invariant.
 pub type Target = fn(&[u8]);
 
-/// Each by its name, which is also that of its folder in `fuzz/corpus`.
+/// Each target's name is also its directory in `fuzz/corpus`.
 pub const TARGETS: [(&str, Target); 4] = [
     ("answer", answer::answer),
     ("body", body::body),
@@ -17,7 +17,7 @@ pub const TARGETS: [(&str, Target); 4] = [
     ("digest", |bytes| text(bytes, digest::digest)),
 ];
 
-/// No text: nothing to try.
+/// Skips input that is not UTF-8.
 fn text(bytes: &[u8], target: fn(&str)) {
     if let Ok(text) = std::str::from_utf8(bytes) {
         target(text);

@@ -1,4 +1,4 @@
-//! The alert rules, on what a service tells of itself while everything that they are about goes wrong, and afterwards.
+//! Evaluates the alert rules on the metrics of a real service during and after failures.
 
 use std::collections::BTreeMap;
 use std::process::Command;
@@ -8,38 +8,39 @@ use std::time::{Duration, Instant};
 use serde_json::{Value, json};
 
 use crate::common::{
-    DEADLINE, Database, Kind, Mood, POINTS_APPLIER, Prepared, Receiver, block_on, client,
-    config_text, emulator, eventually, free_port, from_environment, parse_config, points, run,
+    DEADLINE, Database, Kind, Mood, POINTS_APPLIER, Receiver, TestService, block_on, client,
+    config_text, emulator, eventually, free_port, parse_config, points, required_env, run,
     send_all,
 };
 use hapax::RunningService;
 use hapax::actors::InjectedFault;
 use hapax::emulator::Emulator;
 
-/// A second of the test counts as half a minute for the rules: the longest of them waits ten minutes.
+/// The rules see each second as 30 s, because the slowest rule waits ten minutes.
 const SCRAPE_INTERVAL: Duration = Duration::from_secs(1);
-const SAID_INTERVAL: &str = "30s";
-/// Scrapes while parts are restarted, after which each type is open anew.
-const RESTARTING: usize = 30;
-/// Scrapes while things are wrong: some rules wait for twenty.
-const WRONG: usize = RESTARTING + 23;
-/// Scrapes at least after all is mended: a restart is forgotten after thirty, and the outbox is counted anew.
-const MENDED: usize = 45;
+const SIMULATED_INTERVAL: &str = "30s";
+/// Scrapes during which actors are restarted. A restart resets all circuit breakers.
+const RESTART_SCRAPES: usize = 30;
+/// Scrapes during the failures. Some rules need 20 to fire.
+const FAILURE_SCRAPES: usize = RESTART_SCRAPES + 23;
+/// Minimum scrapes after recovery. The restart alert needs 30 to clear, and the outbox must be
+/// counted again.
+const RECOVERY_SCRAPES: usize = 45;
 
-/// What a Prometheus has collected.
+/// The samples that Prometheus would have collected.
 #[derive(Default)]
-struct Collected {
-    /// The values of each series, `_` where it was not told.
+struct Samples {
+    /// The values of each series; `_` marks a missing sample.
     series: BTreeMap<String, Vec<String>>,
     scrapes: usize,
 }
 
-impl Collected {
+impl Samples {
     async fn scrape(&mut self, addresses: &[(&str, String)]) {
         tokio::time::sleep(SCRAPE_INTERVAL).await;
         for (instance, address) in addresses {
             let text = match reqwest::get(format!("http://{address}/metrics")).await {
-                Ok(answer) => answer.text().await.unwrap(),
+                Ok(response) => response.text().await.unwrap(),
                 Err(_) => String::new(),
             };
             let labels = format!("job=\"hapax\",instance=\"{instance}\"");
@@ -65,24 +66,25 @@ impl Collected {
         values.push(value);
     }
 
-    /// Lets promtool say which alerts fired at any time, and that none does in the end.
-    fn judge(&self, expected: &[&str]) {
+    /// Checks with promtool that exactly the `expected` alerts fired and that all have cleared.
+    fn assert_alerts(&self, expected: &[&str]) {
         let input: Vec<Value> = self
             .series
             .iter()
             .map(|(series, values)| json!({ "series": series, "values": values.join(" ") }))
             .collect();
         let end = format!("{}s", self.scrapes * 30);
-        // The seconds in which a busy machine restarts the Router are minutes here, and events wait.
+        // Ignore the `events` part: on a busy machine a Router restart delays events by seconds,
+        // which the rules see as minutes.
         let fired = "count by (alertname, instance, part, queue, event_type, target) \
                      (count_over_time(ALERTS{alertstate=\"firing\",part!=\"events\"}[1d]))";
         let samples: Vec<Value> =
             expected.iter().map(|labels| json!({ "labels": labels, "value": 1 })).collect();
         let tests = json!({
             "rule_files": [concat!(env!("CARGO_MANIFEST_DIR"), "/deploy/alerts.yml")],
-            "evaluation_interval": SAID_INTERVAL,
+            "evaluation_interval": SIMULATED_INTERVAL,
             "tests": [{
-                "interval": SAID_INTERVAL,
+                "interval": SIMULATED_INTERVAL,
                 "input_series": input,
                 "promql_expr_test": [
                     { "expr": fired, "eval_time": end, "exp_samples": samples },
@@ -92,7 +94,7 @@ impl Collected {
         });
         let file = tempfile::NamedTempFile::new().unwrap();
         std::fs::write(file.path(), tests.to_string()).unwrap();
-        let promtool = from_environment("TEST_PROMTOOL");
+        let promtool = required_env("TEST_PROMTOOL");
         let (code, out, err) = run(Command::new(promtool).args(["test", "rules"]).arg(file.path()));
         assert_eq!(code, 0, "{out}{err}");
     }
@@ -100,7 +102,7 @@ impl Collected {
 
 const RULES: &str = include_str!("../../../deploy/alerts.yml");
 
-const WORLD: &str = r#"
+const SETTINGS: &str = r#"
     max_unacked = "30s"
     [admin]
     listen = "127.0.0.1:0"
@@ -117,24 +119,24 @@ const WORLD: &str = r#"
     sql = "DELETE FROM missing"
 "#;
 
-/// As an operator, on the page, as soon as it can be done: a message may be on its way.
-async fn decide(running: &RunningService, path: &str, id: i64) {
+/// Posts an operator action, retrying while the message is in flight.
+async fn post_action(running: &RunningService, path: &str, id: i64) {
     let url = format!("http://{}{path}", running.admin_address().unwrap());
     let form = [("id", id.to_string()), ("note", "mended".to_owned())];
     let start = Instant::now();
     loop {
         let request = reqwest::Client::new().post(&url).form(&form);
         let request = request.header("Accept", "application/json").bearer_auth("opensesame");
-        let answer = request.send().await.unwrap().text().await.unwrap();
-        if answer.contains(r#""is_done":true"#) {
+        let response = request.send().await.unwrap().text().await.unwrap();
+        if response.contains(r#""is_done":true"#) {
             return;
         }
-        assert!(start.elapsed() < DEADLINE, "{path}: {answer}");
+        assert!(start.elapsed() < DEADLINE, "{path}: {response}");
         tokio::time::sleep(Duration::from_secs(1)).await;
     }
 }
 
-/// Messages that are older than half of what the queue allows, without a pause in which it would be empty.
+/// Keeps the queue supplied with messages older than half of `max_unacked`.
 async fn send_late(emulator: Rc<Emulator>) {
     for number in 0.. {
         emulator.with_broker(|broker, now| {
@@ -146,16 +148,16 @@ async fn send_late(emulator: Rc<Emulator>) {
 }
 
 #[test]
-fn each_alert_fires_while_its_trouble_lasts_and_clears_when_it_is_mended() {
+fn each_alert_fires_during_its_failure_and_clears_afterwards() {
     block_on(async {
         let database = Database::new(Kind::Sqlite).with_accounts(1);
         let emulator = Rc::new(emulator(&["orders:visibility_timeout=5", "gone"]));
         let receiver = Receiver::start();
-        let world =
-            WORLD.replace("EMULATOR", &emulator.endpoint()).replace("RECEIVER", &receiver.url);
-        let world = format!("{world}{POINTS_APPLIER}emit = [{{ target = \"payments\" }}]");
-        let text = config_text(&database, &emulator.endpoint(), &world);
-        let running = Prepared::new(parse_config(&text)).start().await.unwrap();
+        let settings =
+            SETTINGS.replace("EMULATOR", &emulator.endpoint()).replace("RECEIVER", &receiver.url);
+        let settings = format!("{settings}{POINTS_APPLIER}emit = [{{ target = \"payments\" }}]");
+        let text = config_text(&database, &emulator.endpoint(), &settings);
+        let running = TestService::new(parse_config(&text)).start().await.unwrap();
         let other = format!("127.0.0.1:{}", free_port());
         let addresses = [("a", running.admin_address().unwrap().to_string()), ("b", other.clone())];
         let client = client(&emulator.endpoint());
@@ -163,8 +165,8 @@ fn each_alert_fires_while_its_trouble_lasts_and_clears_when_it_is_mended() {
         receiver.set_mood(Mood::Refuses(422));
         send_all(&client, "orders", &[points("a", 1, 1)]).await;
         let dead = "SELECT count(*) FROM outbox_message WHERE next_try IS NULL";
-        eventually("its message is refused", || database.number(dead) == 1).await;
-        receiver.set_mood(Mood::Willing);
+        eventually("the target rejects the message", || database.number(dead) == 1).await;
+        receiver.set_mood(Mood::Accepts);
         send_all(&client, "orders", &[points("a", 1, 2)]).await;
         let attributes = emulator.with_broker(|broker, _| {
             let attributes = *broker.queue("gone").unwrap().queue.attributes();
@@ -172,12 +174,12 @@ fn each_alert_fires_while_its_trouble_lasts_and_clears_when_it_is_mended() {
             attributes
         });
         let late = actix::spawn(send_late(emulator.clone()));
-        let mut collected = Collected::default();
-        for number in 0..WRONG {
-            if number + 5 < RESTARTING && number % 6 == 0 {
+        let mut collected = Samples::default();
+        for number in 0..FAILURE_SCRAPES {
+            if number + 5 < RESTART_SCRAPES && number % 6 == 0 {
                 running.board().disturb("router", InjectedFault::Panic);
             }
-            if number == RESTARTING {
+            if number == RESTART_SCRAPES {
                 let missing = |n| {
                     format!(r#"{{"event_id":"m-{n}","event_type":"table.missing","payload":{{}}}}"#)
                 };
@@ -193,23 +195,23 @@ fn each_alert_fires_while_its_trouble_lasts_and_clears_when_it_is_mended() {
         database.execute("CREATE TABLE missing (id BIGINT)");
         let unsent = "SELECT id FROM outbox_message WHERE next_try IS NULL";
         let conflict = database.number("SELECT id FROM held_message WHERE reason = 'conflict'");
-        decide(&running, "/held/discard", conflict).await;
-        decide(&running, "/outbox/discard", database.number(unsent)).await;
-        let second = Prepared::new(parse_config(&text.replace("127.0.0.1:0", &other)));
+        post_action(&running, "/held/discard", conflict).await;
+        post_action(&running, "/outbox/discard", database.number(unsent)).await;
+        let second = TestService::new(parse_config(&text.replace("127.0.0.1:0", &other)));
         let second = second.start().await.unwrap();
-        let is_closed = |collected: &Collected| {
+        let is_suspended = |collected: &Samples| {
             let mut series = collected.series.iter();
             series.any(|(name, values)| name.contains("closed") && values.last().unwrap() == "1")
         };
         let mut scrapes = 0;
-        while scrapes < MENDED || is_closed(&collected) {
+        while scrapes < RECOVERY_SCRAPES || is_suspended(&collected) {
             collected.scrape(&addresses).await;
             scrapes += 1;
-            assert!(scrapes < 3 * MENDED, "the type stays closed");
+            assert!(scrapes < 3 * RECOVERY_SCRAPES, "the event type is still suspended");
         }
         second.drain().await;
         running.drain().await;
-        collected.judge(&[
+        collected.assert_alerts(&[
             r#"{alertname="HapaxDown", instance="b"}"#,
             r#"{alertname="HapaxNotReady", instance="a", part="queue/gone"}"#,
             r#"{alertname="HapaxNotPolled", instance="a", queue="gone"}"#,

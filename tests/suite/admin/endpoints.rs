@@ -1,30 +1,34 @@
-//! The service as seen from outside.
+//! The health, status and metrics endpoints, and their authentication.
 
 use crate::common;
 use crate::common::{
-    Cut, Database, Kind, POINTS_APPLIER, Prepared, SECRET_KEY, Wire, block_on, client, config_text,
-    emulator, parse_config, points, send_all, try_config, until_empty, until_settled,
+    Cut, Database, Kind, POINTS_APPLIER, SECRET_KEY, TcpProxy, TestService, block_on, client,
+    config_text, emulator, parse_config, points, send_all, try_config, until_empty, until_settled,
 };
 use diesel::connection::SimpleConnection;
 use hapax::RunningService;
 use hapax::actors::InjectedFault;
 
-crate::on_each_database!(while_nothing_can_be_applied_it_is_not_ready);
+crate::on_each_database!(the_service_is_not_ready_while_no_event_can_be_applied);
 
 async fn get(running: &RunningService, path: &str, token: &str) -> (u16, String) {
     let url = format!("http://{}{path}", running.admin_address().unwrap());
     let request =
         reqwest::Client::new().get(url).header("Authorization", format!("Bearer {token}"));
-    let answer = request.send().await.unwrap();
-    let status = answer.status().as_u16();
-    (status, String::from_utf8(answer.bytes().await.unwrap().to_vec()).unwrap())
+    let response = request.send().await.unwrap();
+    let status = response.status().as_u16();
+    (status, String::from_utf8(response.bytes().await.unwrap().to_vec()).unwrap())
 }
 
-async fn until_page(running: &RunningService, path: &str, holds: impl Fn(u16, &str) -> bool) {
+async fn until_response(
+    running: &RunningService,
+    path: &str,
+    condition: impl Fn(u16, &str) -> bool,
+) {
     let start = std::time::Instant::now();
     loop {
         let (status, text) = get(running, path, "").await;
-        if holds(status, &text) {
+        if condition(status, &text) {
             return;
         }
         assert!(start.elapsed() < common::DEADLINE, "{path}: {status} {text}");
@@ -35,7 +39,7 @@ async fn until_page(running: &RunningService, path: &str, holds: impl Fn(u16, &s
 const ADMIN: &str = "[admin]\nlisten = \"127.0.0.1:0\"\n";
 
 #[test]
-fn metrics_count_what_happened() {
+fn metrics_count_deliveries_and_outcomes() {
     block_on(async {
         let database = Database::new(Kind::Sqlite).with_accounts(1);
         let emulator = emulator(&["orders"]);
@@ -45,9 +49,10 @@ fn metrics_count_what_happened() {
         }
         let more = format!("max_unacked = \"60s\"\n{ADMIN}{POINTS_APPLIER}");
         let config = parse_config(&config_text(&database, &emulator.endpoint(), &more));
-        let running = Prepared::new(config).start().await.unwrap();
+        let running = TestService::new(config).start().await.unwrap();
         until_empty(&emulator, "orders").await;
-        until_page(&running, "/metrics", |_, text| text.contains("hapax_empty_polls_total")).await;
+        until_response(&running, "/metrics", |_, text| text.contains("hapax_empty_polls_total"))
+            .await;
         let (status, text) = get(&running, "/metrics", "").await;
         assert_eq!(status, 200);
         for line in [
@@ -79,21 +84,23 @@ fn metrics_count_what_happened() {
 }
 
 #[test]
-fn readiness_says_which_part_is_not_ready_and_why() {
+fn readiness_names_the_failing_component_and_the_reason() {
     block_on(async {
         let database = Database::new(Kind::Sqlite).with_accounts(1);
         let emulator = emulator(&["orders"]);
         let more = format!("{ADMIN}{POINTS_APPLIER}");
         let config = parse_config(&config_text(&database, &emulator.endpoint(), &more));
-        let running = Prepared::new(config).start().await.unwrap();
-        until_page(&running, "/readyz", |status, _| status == 200).await;
+        let running = TestService::new(config).start().await.unwrap();
+        until_response(&running, "/readyz", |status, _| status == 200).await;
         running.board().disturb("router", InjectedFault::Panic);
-        // It starts anew so soon that a look at the readiness may miss it.
-        until_page(&running, "/status", |_, text| text.contains("panicked: disturbed on purpose"))
-            .await;
-        until_page(&running, "/readyz", |status, _| status == 200).await;
+        // The restart is too quick to observe reliably through /readyz.
+        until_response(&running, "/status", |_, text| {
+            text.contains("panicked: disturbed on purpose")
+        })
+        .await;
+        until_response(&running, "/readyz", |status, _| status == 200).await;
         emulator.with_broker(|broker, _| broker.delete_queue("orders").unwrap());
-        until_page(&running, "/readyz", |status, text| {
+        until_response(&running, "/readyz", |status, text| {
             status == 503
                 && text.contains("queue/orders: BatchReceiveMessage was refused with code 4440")
         })
@@ -104,13 +111,13 @@ fn readiness_says_which_part_is_not_ready_and_why() {
 }
 
 #[test]
-fn a_token_is_demanded_where_one_is_set_and_needed_off_the_loopback() {
+fn the_token_is_enforced_and_required_on_non_loopback_addresses() {
     block_on(async {
         let database = Database::new(Kind::Sqlite);
         let emulator = emulator(&["orders"]);
         let more = format!("{ADMIN}token = \"opensesame\"\n{POINTS_APPLIER}");
         let text = config_text(&database, &emulator.endpoint(), &more);
-        let running = Prepared::new(parse_config(&text)).start().await.unwrap();
+        let running = TestService::new(parse_config(&text)).start().await.unwrap();
         for (token, status) in [("", 401), ("opensesam", 401), ("opensesame", 200)] {
             assert_eq!(get(&running, "/metrics", token).await.0, status, "{token}");
         }
@@ -121,14 +128,14 @@ fn a_token_is_demanded_where_one_is_set_and_needed_off_the_loopback() {
     });
 }
 
-/// Another session has locked what each event needs.
-async fn while_nothing_can_be_applied_it_is_not_ready(kind: Kind) {
+/// Another session locks the claims table, which every event needs.
+async fn the_service_is_not_ready_while_no_event_can_be_applied(kind: Kind) {
     let database = Database::new(kind).with_accounts(1);
     let emulator = emulator(&["orders"]);
     let more = format!("{ADMIN}{POINTS_APPLIER}");
     let config = parse_config(&config_text(&database, &emulator.endpoint(), &more));
-    let running = Prepared::new(config).start().await.unwrap();
-    until_page(&running, "/readyz", |status, _| status == 200).await;
+    let running = TestService::new(config).start().await.unwrap();
+    until_response(&running, "/readyz", |status, _| status == 200).await;
     let (lock, unlock) = match kind {
         Kind::Sqlite => ("BEGIN IMMEDIATE", "COMMIT"),
         Kind::Postgres => ("BEGIN; LOCK TABLE processed_event", "COMMIT"),
@@ -149,55 +156,55 @@ async fn while_nothing_can_be_applied_it_is_not_ready(kind: Kind) {
     is_locked.recv().unwrap();
     let bodies: Vec<String> = (0..50).map(|n| points(&format!("evt-{n}"), 1, 1)).collect();
     send_all(&client(&emulator.endpoint()), "orders", &bodies).await;
-    until_page(&running, "/readyz", |status, text| {
+    until_response(&running, "/readyz", |status, text| {
         status == 503 && !text.contains("it does not answer")
     })
     .await;
     release.send(()).unwrap();
     locker.join().unwrap();
-    until_page(&running, "/readyz", |status, _| status == 200).await;
+    until_response(&running, "/readyz", |status, _| status == 200).await;
     until_settled(&emulator, "orders", &database).await;
     running.drain().await;
     assert_eq!(database.balance(1), 50);
 }
 
-/// The way to the server drops everything and ends no connection, as a host that vanishes does.
-async fn a_database_that_falls_silent_is_noticed_and_used_again(kind: Kind) {
+/// The proxy stops forwarding without closing connections, as if the host had vanished.
+async fn recovers_from_an_unresponsive_database(kind: Kind) {
     let database = Database::new(kind).with_accounts(1);
     let emulator = emulator(&["orders"]);
     let mut url: url::Url = database.url.parse().unwrap();
-    let wire = Wire::to(url.port().unwrap(), Cut::Never, 1);
-    url.set_port(Some(wire.port)).unwrap();
+    let proxy = TcpProxy::start(url.port().unwrap(), Cut::Never, 1);
+    url.set_port(Some(proxy.port)).unwrap();
     let text = config_text(&database, &emulator.endpoint(), &format!("{ADMIN}{POINTS_APPLIER}"));
     let config = parse_config(&text.replace(&database.url, url.as_str()));
-    let running = Prepared::new(config).start().await.unwrap();
-    until_page(&running, "/readyz", |status, _| status == 200).await;
+    let running = TestService::new(config).start().await.unwrap();
+    until_response(&running, "/readyz", |status, _| status == 200).await;
     let client = client(&emulator.endpoint());
     client.send_message("orders", &points("a", 1, 1), 0).await.unwrap();
     until_settled(&emulator, "orders", &database).await;
     let start = std::time::Instant::now();
-    wire.be_silent(true);
+    proxy.set_stalled(true);
     client.send_message("orders", &points("b", 1, 1), 0).await.unwrap();
-    until_page(&running, "/readyz", |status, _| status == 503).await;
+    until_response(&running, "/readyz", |status, _| status == 503).await;
     let noticed = start.elapsed();
-    // Long enough for its connections to be given up.
+    // Long enough for the service to abandon its connections.
     tokio::time::sleep(std::time::Duration::from_secs(30)).await;
     let back = std::time::Instant::now();
-    wire.be_silent(false);
+    proxy.set_stalled(false);
     until_settled(&emulator, "orders", &database).await;
-    println!("{kind:?}: noticed after {noticed:?}, at work again after {:?}", back.elapsed());
+    println!("{kind:?}: detected after {noticed:?}, recovered after {:?}", back.elapsed());
     running.drain().await;
     assert_eq!(database.balance(1), 2);
 }
 
 #[test]
-fn a_postgres_that_falls_silent_is_noticed() {
-    block_on(a_database_that_falls_silent_is_noticed_and_used_again(Kind::Postgres));
+fn recovers_from_unresponsive_postgres() {
+    block_on(recovers_from_an_unresponsive_database(Kind::Postgres));
 }
 
 #[test]
-fn a_mysql_that_falls_silent_is_noticed() {
-    block_on(a_database_that_falls_silent_is_noticed_and_used_again(Kind::Mysql));
+fn recovers_from_unresponsive_mysql() {
+    block_on(recovers_from_an_unresponsive_database(Kind::Mysql));
 }
 
 /// Runs the binary with these `[admin]` keys, and returns it with its admin URL.

@@ -1,4 +1,4 @@
-//! What an OpenTelemetry collector and a target see of an event's trace.
+//! Span export to an OpenTelemetry collector, and trace propagation to outbox targets.
 
 use std::net::TcpListener;
 use std::sync::{Arc, Mutex};
@@ -7,11 +7,11 @@ use actix_web::{App, HttpRequest, HttpResponse, HttpServer, web};
 use serde_json::Value;
 
 use crate::common::{
-    Database, Kind, POINTS_APPLIER, Prepared, block_on, client, config_text, emulator, eventually,
-    parse_config, points, send_all,
+    Database, Kind, POINTS_APPLIER, TestService, block_on, client, config_text, emulator,
+    eventually, parse_config, points, send_all,
 };
 
-/// Takes spans at `/v1/traces`, and messages anywhere else.
+/// Accepts spans at `/v1/traces` and outbox messages at any other path.
 #[derive(Clone, Default)]
 struct Collector {
     spans: Arc<Mutex<Vec<Value>>>,
@@ -26,7 +26,7 @@ impl Collector {
         let url = format!("http://{}", listener.local_addr().unwrap());
         let state = collector.clone();
         let app = move || {
-            App::new().app_data(web::Data::new(state.clone())).default_service(web::to(take))
+            App::new().app_data(web::Data::new(state.clone())).default_service(web::to(collect))
         };
         let server = HttpServer::new(app).workers(1).disable_signals().listen(listener).unwrap();
         actix::spawn(server.run());
@@ -39,7 +39,7 @@ impl Collector {
     }
 }
 
-async fn take(request: HttpRequest, body: web::Bytes, to: web::Data<Collector>) -> HttpResponse {
+async fn collect(request: HttpRequest, body: web::Bytes, to: web::Data<Collector>) -> HttpResponse {
     if request.path() != "/v1/traces" {
         let parent =
             request.headers().get("traceparent").map_or("", |value| value.to_str().unwrap());
@@ -59,7 +59,7 @@ const TRACE: &str = "4bf92f3577b34da6a3ce929d0e0e4736";
 const PARENT: &str = "00f067aa0ba902b7";
 
 #[test]
-fn a_producers_trace_goes_on_to_the_target() {
+fn the_producers_trace_is_propagated_to_the_target() {
     block_on(async {
         let database = Database::new(Kind::Sqlite).with_accounts(1);
         let emulator = emulator(&["orders"]);
@@ -79,10 +79,10 @@ fn a_producers_trace_goes_on_to_the_target() {
             "#
         );
         let config = parse_config(&config_text(&database, &emulator.endpoint(), &more));
-        let running = Prepared::new(config).start().await.unwrap();
+        let running = TestService::new(config).start().await.unwrap();
         let traced = |id: &str, account, flags| {
-            let member = format!(r#"{{"traceparent":"00-{TRACE}-{PARENT}-{flags}","#);
-            points(id, account, 1).replacen('{', &member, 1)
+            let field = format!(r#"{{"traceparent":"00-{TRACE}-{PARENT}-{flags}","#);
+            points(id, account, 1).replacen('{', &field, 1)
         };
         let bodies = [
             traced("a", 1, "01"),
@@ -91,12 +91,15 @@ fn a_producers_trace_goes_on_to_the_target() {
             points("c", 1, 1),
         ];
         send_all(&client(&emulator.endpoint()), "orders", &bodies).await;
-        eventually("all are sent", || collector.parents.lock().unwrap().len() == 3).await;
-        eventually("it failed twice", || collector.spans("apply points.awarded").len() >= 3).await;
+        eventually("all messages are sent", || collector.parents.lock().unwrap().len() == 3).await;
+        eventually("the bad event fails twice", || {
+            collector.spans("apply points.awarded").len() >= 3
+        })
+        .await;
         running.drain().await;
 
         let [event] = &collector.spans("process points.awarded")[..] else {
-            panic!("only the event whose trace is recorded: {:?}", collector.spans)
+            panic!("expected one span, for the sampled event: {:?}", collector.spans)
         };
         assert_eq!(
             (event["traceId"].as_str(), event["parentSpanId"].as_str()),
@@ -106,15 +109,15 @@ fn a_producers_trace_goes_on_to_the_target() {
             panic!("{:?}", collector.spans)
         };
         assert_eq!(sending["parentSpanId"], event["spanId"]);
-        let begins =
+        let start_time =
             |span: &Value| span["startTimeUnixNano"].as_str().unwrap().parse::<u64>().unwrap();
-        let tries = collector.spans("apply points.awarded");
+        let attempts = collector.spans("apply points.awarded");
         let (failed, applied): (Vec<_>, Vec<_>) =
-            tries.iter().partition(|span| span["status"]["code"] == 2);
-        assert!(failed.len() >= 2, "{tries:?}");
+            attempts.iter().partition(|span| span["status"]["code"] == 2);
+        assert!(failed.len() >= 2, "{attempts:?}");
         assert_eq!(applied.len(), 1);
         assert_eq!(applied[0]["parentSpanId"], event["spanId"]);
-        assert!(begins(event) <= begins(applied[0]));
+        assert!(start_time(event) <= start_time(applied[0]));
 
         let mut parents = collector.parents.lock().unwrap().clone();
         parents.sort();
@@ -126,7 +129,7 @@ fn a_producers_trace_goes_on_to_the_target() {
 }
 
 #[test]
-fn nothing_waits_for_a_collector_that_is_away() {
+fn an_unresponsive_collector_blocks_neither_events_nor_shutdown() {
     block_on(async {
         let database = Database::new(Kind::Sqlite).with_accounts(1);
         let emulator = emulator(&["orders"]);
@@ -136,11 +139,11 @@ fn nothing_waits_for_a_collector_that_is_away() {
             silent.local_addr().unwrap()
         );
         let text = config_text(&database, &emulator.endpoint(), &(traces + POINTS_APPLIER));
-        let running = Prepared::new(parse_config(&text)).start().await.unwrap();
-        // More spans than go in two requests, of which each would wait for the collector.
+        let running = TestService::new(parse_config(&text)).start().await.unwrap();
+        // More spans than fit in two export requests, each of which would wait for a timeout.
         let bodies: Vec<String> = (0..1_100).map(|n| points(&format!("evt-{n}"), 1, 1)).collect();
         send_all(&client(&emulator.endpoint()), "orders", &bodies).await;
-        eventually("all are applied", || database.balance(1) == 1_100).await;
+        eventually("all events are applied", || database.balance(1) == 1_100).await;
         let start = std::time::Instant::now();
         running.drain().await;
         assert!(start.elapsed().as_secs() < 8, "{:?}", start.elapsed());

@@ -1,4 +1,4 @@
-//! The page for whoever is on call, in a real browser.
+//! The admin UI in a real browser.
 
 use hapax::RunningService;
 use reqwest::Client;
@@ -6,14 +6,15 @@ use reqwest::redirect::Policy;
 
 use crate::common::browser::Browser;
 use crate::common::{
-    Database, Kind, Mood, POINTS_APPLIER, Prepared, Receiver, block_on, client, config_text,
-    emulator, eventually, from_environment, parse_config, points, send_all, until_settled,
+    Database, Kind, Mood, POINTS_APPLIER, Receiver, TestService, block_on, client, config_text,
+    emulator, eventually, parse_config, points, required_env, send_all, until_settled,
 };
 
 const OPERATOR: &str = "[admin]\nlisten = \"127.0.0.1:0\"\noperator_token = \"opensesame\"\n";
 const KEPT: &str = "[payloads]\nkeep = [\"points.awarded\"]\n";
 
-/// A service that applied `a`, and holds `a` with another payload, `b` without an account, and what is no event.
+/// Starts a service that has applied `a` and holds a conflict for `a`, the rejected event `b` and a
+/// malformed message.
 async fn with_held_messages(admin: &str) -> (Database, hapax::emulator::Emulator, RunningService) {
     let database = Database::new(Kind::Sqlite).with_accounts(1);
     let emulator = emulator(&["orders"]);
@@ -24,7 +25,7 @@ async fn with_held_messages(admin: &str) -> (Database, hapax::emulator::Emulator
     );
     database.execute("CREATE TABLE positive (points BIGINT CHECK (points > 0))");
     let text = config_text(&database, &emulator.endpoint(), &format!("{KEPT}{admin}{applier}"));
-    let running = Prepared::new(parse_config(&text)).start().await.unwrap();
+    let running = TestService::new(parse_config(&text)).start().await.unwrap();
     let client = client(&emulator.endpoint());
     send_all(&client, "orders", &[points("a", 1, 10)]).await;
     until_settled(&emulator, "orders", &database).await;
@@ -40,62 +41,61 @@ fn address(running: &RunningService) -> String {
 }
 
 #[test]
-fn the_three_questions_are_answered_by_clicks() {
+fn links_lead_from_the_overview_to_a_held_message_and_its_event() {
     block_on(async {
         let (database, _emulator, running) = with_held_messages(OPERATOR).await;
         let id = database.number("SELECT id FROM held_message WHERE reason = 'conflict'");
         let browser = Browser::start("en-GB", 1200).await;
         browser.open(&address(&running)).await;
-        browser.until_says("One thing needs a look").await;
+        browser.until_text("One thing needs a look").await;
         assert!(browser.text().await.contains("Held messages wait for a decision: 3."));
         browser.click("See the causes").await;
-        browser.until_says("Same id, another payload").await;
+        browser.until_text("Same id, another payload").await;
         browser.click("Same id, another payload").await;
-        browser.until_says("The first version stands").await;
+        browser.until_text("The first version stands").await;
         browser.click(&id.to_string()).await;
-        browser.until_says("Beside what was applied").await;
+        browser.until_text("Beside what was applied").await;
         let marked = browser
             .run("return [...document.querySelectorAll('mark')].map(m => m.textContent.trim())");
         assert_eq!(marked.await, serde_json::json!(["\"points\": 10", "\"points\": 99"]));
         browser.click("Event").await;
         browser.fill("id", "a\u{e007}").await;
-        browser.until_says("Held messages of it").await;
+        browser.until_text("Held messages of it").await;
         running.drain().await;
     });
 }
 
 #[test]
-fn an_operator_decides_with_the_keyboard_alone_and_leaves_a_trace() {
+fn an_operator_can_act_by_keyboard_and_actions_are_audited() {
     block_on(async {
         let (database, _emulator, running) = with_held_messages(OPERATOR).await;
         let browser = Browser::start("en", 1200).await;
         let id = database.number("SELECT id FROM held_message WHERE event_id = 'b'");
         browser.open(&format!("{}/held/{id}", address(&running))).await;
-        browser.until_says("Log in as an operator to decide.").await;
+        browser.until_text("Log in as an operator to decide.").await;
         browser.open(&format!("{}/login", address(&running))).await;
         let (tab, enter) = ("\u{e004}", "\u{e007}");
         browser.press(&format!("Ann{tab}opensesame{enter}")).await;
-        browser.until_says("Log out").await;
+        browser.until_text("Log out").await;
         browser.open(&format!("{}/held/{id}", address(&running))).await;
         browser.fill("payload", r#"{"account_id":1,"points":5}"#).await;
         browser.press(&format!("{tab}wrong sign{enter}")).await;
-        browser.until_says("Applied.").await;
+        browser.until_text("Applied.").await;
         assert_eq!(database.balance(1), 15);
         browser.open(&format!("{}/activity", address(&running))).await;
-        browser.until_says("wrong sign").await;
+        browser.until_text("wrong sign").await;
         assert!(browser.text().await.contains("Ann"));
         browser.open(&address(&running)).await;
         browser.click("Pause").await;
-        browser.until_says("Paused; running services follow").await;
+        browser.until_text("Paused; running services follow").await;
         let paused = "SELECT count(*) FROM hapax_paused WHERE paused_by = 'Ann'";
         assert_eq!(database.number(paused), 1);
         running.drain().await;
     });
 }
 
-/// A target refuses a message; somebody sends it again when that is mended.
 #[test]
-fn what_was_not_sent_is_seen_and_sent_again() {
+fn an_outbox_dead_letter_can_be_inspected_and_retried() {
     block_on(async {
         let database = Database::new(Kind::Sqlite).with_accounts(1);
         let (emulator, receiver) = (emulator(&["orders"]), Receiver::start());
@@ -104,36 +104,36 @@ fn what_was_not_sent_is_seen_and_sent_again() {
         let emit = "[[applier.emit]]\ntarget = \"payments\"\n";
         let more = format!("{OPERATOR}{target}{POINTS_APPLIER}{emit}");
         let text = config_text(&database, &emulator.endpoint(), &more);
-        let running = Prepared::new(parse_config(&text)).start().await.unwrap();
+        let running = TestService::new(parse_config(&text)).start().await.unwrap();
         send_all(&client(&emulator.endpoint()), "orders", &[points("a", 1, 10)]).await;
         let refused = "SELECT count(*) FROM outbox_message WHERE next_try IS NULL";
-        eventually("it is refused", || database.number(refused) == 1).await;
+        eventually("the target rejects the message", || database.number(refused) == 1).await;
         let browser = Browser::start("en", 1200).await;
         browser.open(&format!("{}/event?id=a", address(&running))).await;
-        browser.until_says("Not sent yet").await;
+        browser.until_text("Not sent yet").await;
         browser.click("Message 1").await;
-        browser.until_says("422").await;
+        browser.until_text("422").await;
         browser.click("Log in as an operator").await;
         browser.press("Ann\u{e004}opensesame\u{e007}").await;
-        browser.until_says("Give up").await;
-        receiver.set_mood(Mood::Willing);
+        browser.until_text("Give up").await;
+        receiver.set_mood(Mood::Accepts);
         browser.click("Send again").await;
-        browser.until_says("Due now").await;
-        eventually("it is sent", || receiver.balance(1) == 10).await;
+        browser.until_text("Due now").await;
+        eventually("the message is sent", || receiver.balance(1) == 10).await;
         let left = "SELECT count(*) FROM outbox_message";
-        eventually("that is written down", || database.number(left) == 0).await;
+        eventually("the outbox is empty", || database.number(left) == 0).await;
         browser.open(&format!("{}/event?id=a", address(&running))).await;
-        browser.until_says("No message of it waits to be sent.").await;
+        browser.until_text("No message of it waits to be sent.").await;
         running.drain().await;
     });
 }
 
-/// By the rules of axe-core, in both colour schemes.
+/// Runs axe-core in the light and dark colour schemes.
 #[test]
-fn whoever_cannot_see_well_can_use_each_page() {
+fn pages_have_no_serious_accessibility_violations() {
     block_on(async {
         let (database, _emulator, running) = with_held_messages(OPERATOR).await;
-        let axe = std::fs::read_to_string(from_environment("TEST_AXE")).unwrap();
+        let axe = std::fs::read_to_string(required_env("TEST_AXE")).unwrap();
         let check = "return axe.run().then(found => found.violations
             .filter(one => ['serious', 'critical'].includes(one.impact))
             .map(one => one.id + ': ' + one.nodes.map(node => node.html).join(' ')))";
@@ -143,12 +143,12 @@ fn whoever_cannot_see_well_can_use_each_page() {
         let browser = Browser::start("en", 360).await;
         browser.open(&format!("{}/login", address(&running))).await;
         browser.press("Ann\u{e004}opensesame\u{e007}").await;
-        browser.until_says("Log out").await;
+        browser.until_text("Log out").await;
         let pages = ["/", "/held", &format!("/held/cause/{}", cause[0]), &format!("/held/{id}")];
         for scheme in ["light", "dark"] {
             let features = serde_json::json!([{ "name": "prefers-color-scheme", "value": scheme }]);
             browser
-                .tell("Emulation.setEmulatedMedia", serde_json::json!({ "features": features }))
+                .devtools("Emulation.setEmulatedMedia", serde_json::json!({ "features": features }))
                 .await;
             for path in pages.into_iter().chain(["/event?id=a", "/activity", "/login"]) {
                 browser.open(&format!("{}{path}", address(&running))).await;
@@ -161,7 +161,7 @@ fn whoever_cannot_see_well_can_use_each_page() {
 }
 
 #[test]
-fn all_fits_a_phone_in_both_languages() {
+fn pages_fit_a_phone_screen_in_both_languages() {
     block_on(async {
         let (database, _emulator, running) = with_held_messages(OPERATOR).await;
         let cause =
@@ -173,7 +173,7 @@ fn all_fits_a_phone_in_both_languages() {
                 ["/", "/held", &format!("/held/cause/{}", cause[0]), &format!("/held/{id}")];
             for path in pages.into_iter().chain(["/event?id=a", "/activity", "/login"]) {
                 browser.open(&format!("{}{path}", address(&running))).await;
-                browser.until_says(title).await;
+                browser.until_text(title).await;
                 let fits = "return document.documentElement.scrollWidth <= innerWidth";
                 assert_eq!(browser.run(fits).await, true, "{language} {path}");
             }
@@ -183,7 +183,7 @@ fn all_fits_a_phone_in_both_languages() {
 }
 
 #[test]
-fn nobody_acts_without_a_word_of_his_own() {
+fn actions_require_authentication_and_a_csrf_token() {
     block_on(async {
         let (database, _emulator, running) = with_held_messages(OPERATOR).await;
         let client = Client::builder().redirect(Policy::none()).build().unwrap();
@@ -192,16 +192,16 @@ fn nobody_acts_without_a_word_of_his_own() {
         let discard = async |form: &str, cookie: &str, token: &str| {
             let request = client.post(format!("{address}/held/discard")).header("Cookie", cookie);
             let request = if token.is_empty() { request } else { request.bearer_auth(token) };
-            let answer = request.body(format!("id={id}&note=x{form}")).send().await.unwrap();
-            answer.status().as_u16()
+            let response = request.body(format!("id={id}&note=x{form}")).send().await.unwrap();
+            response.status().as_u16()
         };
         assert_eq!(discard("", "", "").await, 403);
         let body = "name=Ann&token=opensesame";
-        let answer = client.post(format!("{address}/login")).body(body).send().await.unwrap();
-        let cookie = answer.headers()["set-cookie"].to_str().unwrap().to_owned();
+        let response = client.post(format!("{address}/login")).body(body).send().await.unwrap();
+        let cookie = response.headers()["set-cookie"].to_str().unwrap().to_owned();
         assert!(cookie.contains("HttpOnly") && cookie.contains("SameSite=Strict"), "{cookie}");
         let cookie = cookie.split(';').next().unwrap();
-        // As by the form of another site.
+        // A cross-site form has no valid CSRF token.
         assert_eq!(discard("", cookie, "").await, 403);
         assert_eq!(discard("&form=forged", cookie, "").await, 403);
         assert_eq!(discard("", &cookie.replace("=o.", "=r."), "").await, 403);
@@ -224,16 +224,16 @@ fn nobody_acts_without_a_word_of_his_own() {
 }
 
 #[test]
-fn a_body_stays_a_text_and_scripts_get_json() {
+fn bodies_are_escaped_and_json_is_served_on_request() {
     block_on(async {
         let (database, _emulator, running) =
             with_held_messages("[admin]\nlisten = \"127.0.0.1:0\"\n").await;
         let id = database.number("SELECT id FROM held_message WHERE reason = 'malformed'");
         let url = format!("{}/held/{id}", address(&running));
-        let answer = Client::new().get(&url).send().await.unwrap();
-        let policy = answer.headers()["content-security-policy"].to_str().unwrap();
+        let response = Client::new().get(&url).send().await.unwrap();
+        let policy = response.headers()["content-security-policy"].to_str().unwrap();
         assert!(policy.contains("default-src 'none'") && !policy.contains("unsafe"), "{policy}");
-        let page = answer.text().await.unwrap();
+        let page = response.text().await.unwrap();
         assert!(
             page.contains("&lt;script&gt;alert(1)") && !page.contains("<script>alert"),
             "{page}"

@@ -1,6 +1,9 @@
 //! Appliers declared in SQL: batches, value conversion and statement analysis.
 
+mod batches;
 mod conversions;
-mod declared;
+mod fixture;
 mod sql_analysis;
+mod statements;
 mod time_zones;
+mod values;

@@ -6,8 +6,8 @@ use std::process::Command;
 use hapax::emulator::Emulator;
 
 use crate::common::{
-    Database, Guest, Kind, POINTS_APPLIER, PrivateServer, Process, client, config_text, emulator,
-    hapax, points, run,
+    Database, Kind, POINTS_APPLIER, PrivateServer, Process, RestrictedUser, client, config_text,
+    emulator, hapax, points, run,
 };
 
 crate::on_each_database!(
@@ -164,11 +164,11 @@ async fn check_and_run_warn_about_procedures_on_mysql() {
 async fn a_hidden_procedure_body_is_reported_on_mysql() {
     let project = Project::new(Kind::Mysql).await;
     project.database.batch("CREATE PROCEDURE award() COMMIT");
-    let guest = Guest::of(&project.database, 20);
-    let url = url::Url::parse(&guest.url).unwrap();
+    let user = RestrictedUser::new(&project.database, 20);
+    let url = url::Url::parse(&user.url).unwrap();
     project.database.batch(&format!("GRANT EXECUTE ON PROCEDURE award TO {}@'%'", url.username()));
     let (_, output, errors) =
-        run(project.command_as(&guest.url, &applier("CALL award()")).arg("check"));
+        run(project.command_as(&user.url, &applier("CALL award()")).arg("check"));
     assert_contains(&(output + &errors), &["`award`, which hapax could not read", "may not see"]);
 }
 

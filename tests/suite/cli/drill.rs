@@ -2,9 +2,9 @@
 
 use crate::common::{Database, Kind, POINTS_APPLIER, PgBouncer, config_text, hapax, points, run};
 
-crate::on_each_database!(all_drills_pass_and_leave_nothing);
+crate::on_each_database!(all_drills_pass_and_clean_up);
 
-async fn all_drills_pass_and_leave_nothing(kind: Kind) {
+async fn all_drills_pass_and_clean_up(kind: Kind) {
     let database = Database::new(kind);
     let file = database.folder.path().join("hapax.toml");
     std::fs::write(&file, config_text(&database, "http://127.0.0.1:1", "")).unwrap();
@@ -28,7 +28,7 @@ async fn all_drills_pass_and_leave_nothing(kind: Kind) {
 }
 
 #[test]
-fn own_events_are_drilled_with_the_appliers_of_the_configuration() {
+fn user_events_are_drilled_with_the_configured_appliers() {
     let database = Database::new(Kind::Sqlite);
     let write = |name: &str, text: &str| {
         let file = database.folder.path().join(name);
@@ -48,17 +48,17 @@ fn own_events_are_drilled_with_the_appliers_of_the_configuration() {
     let (code, output, errors) = drill(POINTS_APPLIER);
     assert_eq!((code, errors.as_str()), (0, ""), "{output}");
     assert_eq!(output, "whatever happens to them, these events are applied once: 2\n");
-    let once_a_row = POINTS_APPLIER
+    let nondeterministic = POINTS_APPLIER
         .replace("rows = 1", "")
         .replace(":points WHERE id = :account_id", "random() WHERE id = :account_id");
-    let (code, output, errors) = drill(&once_a_row);
+    let (code, output, errors) = drill(&nondeterministic);
     assert_eq!((code, errors.as_str()), (0, ""), "{output}");
     assert!(output.starts_with("note: account.balance is another each time"), "{output}");
 }
 
-/// A pooler that ignores in which schema they are to be.
+/// PgBouncer ignores the connection option that selects the drill's scratch schema.
 #[test]
-fn drills_never_take_place_among_the_users_own_tables() {
+fn drills_never_run_in_the_users_schema() {
     let mut database = Database::new(Kind::Postgres);
     let mut url: url::Url = database.url.parse().unwrap();
     let pooler = PgBouncer::in_front_of(&url);
@@ -74,7 +74,7 @@ fn drills_never_take_place_among_the_users_own_tables() {
     assert_eq!((database.number(tables), database.number(schemas)), (0, 0));
 }
 
-/// The drill has a schema of its own, and would change the real account.
+/// The qualified name would bypass the scratch schema and change the real account.
 #[test]
 fn a_statement_that_names_its_schema_is_not_drilled() {
     let database = Database::new(Kind::Postgres).with_accounts(1);
@@ -90,7 +90,7 @@ fn a_statement_that_names_its_schema_is_not_drilled() {
 }
 
 #[test]
-fn a_worker_cannot_be_armed_by_accident() {
+fn failpoints_cannot_be_enabled_by_accident() {
     let (code, _, errors) = run(hapax().args(["run", "--halt-at", "before-commit"]));
     assert_eq!(code, 2, "{errors}");
     let (_, help, _) = run(hapax().arg("--help"));

@@ -27,7 +27,7 @@ fn messages_are_sent_received_and_deleted_one_by_one_and_in_batches() {
         let handles: Vec<&str> = messages.iter().map(|m| m.receipt_handle.as_str()).collect();
         assert_eq!(client.batch_delete_message("q", &handles).await.unwrap(), []);
         let failures = client.batch_delete_message("q", &handles).await.unwrap();
-        assert_eq!(failures.len(), 16, "all handles are dead by now");
+        assert_eq!(failures.len(), 16, "all receipt handles are now invalid");
         assert_eq!(left_in(&emulator, "q"), 0);
         assert_eq!(client.receive_message("q", 0).await.unwrap(), None);
         assert_eq!(client.batch_receive_message("q", 16, 0).await.unwrap(), []);
@@ -36,7 +36,7 @@ fn messages_are_sent_received_and_deleted_one_by_one_and_in_batches() {
 }
 
 #[test]
-fn a_long_poll_answers_as_soon_as_a_message_arrives() {
+fn a_long_poll_returns_as_soon_as_a_message_arrives() {
     block_on(async {
         let emulator = emulator(&["q:visibility_timeout=1"]);
         let client = client(&emulator.endpoint());
@@ -47,7 +47,7 @@ fn a_long_poll_answers_as_soon_as_a_message_arrives() {
         });
         assert!(received.unwrap().is_some());
         assert!(sent.elapsed() < Duration::from_secs(10));
-        // It also wakes for a message that becomes visible again, and for one whose delay is over.
+        // A poll also returns when a visibility timeout or a delivery delay ends.
         assert!(client.receive_message("q", 20).await.unwrap().is_some());
         client.send_message("q", "y", 1).await.unwrap();
         let message = client.receive_message("q", 20).await.unwrap().unwrap();
@@ -56,12 +56,12 @@ fn a_long_poll_answers_as_soon_as_a_message_arrives() {
 }
 
 #[test]
-fn refusals_carry_their_codes_and_classes() {
+fn api_errors_have_the_right_code_and_class() {
     block_on(async {
         let emulator = emulator(&["q"]);
         let client = client(&emulator.endpoint());
         let other = Credentials::new("AKIDtest".into(), "wrong".to_owned().into(), None);
-        let stranger = client_with(&emulator.endpoint(), other);
+        let wrong_key = client_with(&emulator.endpoint(), other);
         let token = Some("t".to_owned().into());
         let with_token =
             Credentials::new("AKIDtest".into(), "test-secret-key".to_owned().into(), token);
@@ -71,7 +71,7 @@ fn refusals_carry_their_codes_and_classes() {
             (client.send_message("1", "x", 0).await, 4000, ErrorClass::Permanent),
             (client.send_message("q", "", 0).await, 4000, ErrorClass::Permanent),
             (client.send_message("q", "x", 99_999).await, 4000, ErrorClass::Permanent),
-            (stranger.send_message("q", "x", 0).await, 4100, ErrorClass::Authentication),
+            (wrong_key.send_message("q", "x", 0).await, 4100, ErrorClass::Authentication),
             (with_token.send_message("q", "x", 0).await, 4100, ErrorClass::Authentication),
         ] {
             let error = result.unwrap_err();
@@ -91,7 +91,7 @@ fn refusals_carry_their_codes_and_classes() {
 }
 
 #[test]
-fn nobody_listening_is_a_retryable_error_that_names_the_endpoint() {
+fn a_refused_connection_is_retryable_and_names_the_endpoint() {
     block_on(async {
         let port = free_port();
         let error = client(&format!("http://127.0.0.1:{port}"))
@@ -114,7 +114,7 @@ fn a_name_that_does_not_resolve_is_a_retryable_error() {
 }
 
 #[test]
-fn raw_requests_are_answered_as_the_sdks_send_them() {
+fn raw_requests_in_sdk_format_are_handled() {
     block_on(async {
         let emulator = Emulator::start(EmulatorOptions {
             listen: ([127, 0, 0, 1], 0).into(),
@@ -126,15 +126,16 @@ fn raw_requests_are_answered_as_the_sdks_send_them() {
         let endpoint = emulator.endpoint();
         let http = reqwest::Client::new();
         let get = async |query: &str| -> serde_json::Value {
-            let answer = http.get(format!("{endpoint}/v2/index.php?{query}")).send().await.unwrap();
-            assert_eq!(answer.status(), 200);
-            serde_json::from_slice(&answer.bytes().await.unwrap()).unwrap()
+            let response =
+                http.get(format!("{endpoint}/v2/index.php?{query}")).send().await.unwrap();
+            assert_eq!(response.status(), 200);
+            serde_json::from_slice(&response.bytes().await.unwrap()).unwrap()
         };
         // A form without Content-Type, at either path, with an unknown parameter.
         let form = "Action=BatchSendMessage&queueName=q&msgBody.0=a&msgBody.1=b&UserX=1";
         for path in ["/", "/v2/index.php"] {
-            let answer = http.post(format!("{endpoint}{path}")).body(form).send().await.unwrap();
-            let text = String::from_utf8(answer.bytes().await.unwrap().to_vec()).unwrap();
+            let response = http.post(format!("{endpoint}{path}")).body(form).send().await.unwrap();
+            let text = String::from_utf8(response.bytes().await.unwrap().to_vec()).unwrap();
             assert!(text.contains("\"code\":0"), "{text}");
         }
         assert_eq!(left_in(&emulator, "q"), 4);
@@ -162,9 +163,9 @@ fn raw_requests_are_answered_as_the_sdks_send_them() {
                 "(10350)",
             ),
         ] {
-            let answer = get(query).await;
-            assert_eq!(answer["code"], code, "{query}: {answer}");
-            assert!(answer["message"].as_str().unwrap().contains(module), "{query}: {answer}");
+            let response = get(query).await;
+            assert_eq!(response["code"], code, "{query}: {response}");
+            assert!(response["message"].as_str().unwrap().contains(module), "{query}: {response}");
         }
         assert_eq!(
             get("Action=PublishMessage&topicName=t&msgBody=x&msgTag.1=red").await["code"],
@@ -217,7 +218,7 @@ fn raw_requests_are_answered_as_the_sdks_send_them() {
 }
 
 #[test]
-fn a_poll_whose_client_has_gone_takes_no_message() {
+fn an_abandoned_poll_consumes_no_message() {
     block_on(async {
         let emulator = emulator(&["q"]);
         let client = client(&emulator.endpoint());
@@ -225,7 +226,7 @@ fn a_poll_whose_client_has_gone_takes_no_message() {
             let poll = client.with_own_connections();
             let poll = tokio::spawn(async move { poll.receive_message("q", 20).await });
             let before = emulator.requests();
-            crate::common::eventually("it polls", || emulator.requests() > before).await;
+            crate::common::eventually("polling starts", || emulator.requests() > before).await;
             poll.abort();
             assert!(poll.await.is_err());
         }

@@ -108,7 +108,7 @@ async fn a_missing_message_id_never_becomes_an_event_id(kind: Kind) {
     .map(|fields| entry(fields, &points("unused", 1, 1)));
     let settings = "envelope = { event_id = { message_id = true } }";
     let (_service, deleted) = consume(&database, &entries, settings).await;
-    eventually("all are deleted", || deleted.lock().unwrap().len() == entries.len()).await;
+    eventually("all messages are deleted", || deleted.lock().unwrap().len() == entries.len()).await;
     assert_eq!(database.held(), ["malformed"; 2]);
     let details = database.texts("SELECT detail AS value FROM held_message");
     assert!(details.iter().all(|detail| detail.contains("has no msgId")), "{details:?}");

@@ -5,7 +5,7 @@ use std::process::Command;
 
 use crate::common::{
     Database, Kind, POINTS_APPLIER, Process, SECRET_ID, SECRET_KEY, config_text, emulator, hapax,
-    until_tried,
+    until_attempted,
 };
 
 crate::on_each_database!(events_sent_by_the_sdk_are_applied_once);
@@ -13,7 +13,7 @@ crate::on_each_database!(events_sent_by_the_sdk_are_applied_once);
 const EVENTS: i64 = 1_000;
 const ACCOUNTS: i64 = 10;
 
-/// Runs the SDK script; it is copied first, for the SDK writes a log beside the script.
+/// Runs a temporary copy of the SDK script, because the SDK writes a log next to the script.
 async fn sdk(endpoint: &str, arguments: &[&str]) -> String {
     let python = std::env::var("TEST_PYTHON")
         .expect("TEST_PYTHON is not set: run the tests with tests/run, which installs the SDK");
@@ -43,7 +43,7 @@ async fn events_sent_by_the_sdk_are_applied_once(kind: Kind) {
     let mut command = hapax();
     command.args(["run", "--config"]).arg(&file);
     let mut process = Process::start(command);
-    until_tried(&emulator, "orders", &database).await;
+    until_attempted(&emulator, "orders", &database).await;
     process.signal("-TERM");
     assert_eq!(process.ended().await, Some(0), "{}", process.output());
     for account in 1..=ACCOUNTS {

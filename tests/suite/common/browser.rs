@@ -1,4 +1,4 @@
-//! A real browser, driven over the W3C's WebDriver protocol.
+//! A real browser, driven through the W3C WebDriver protocol.
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
@@ -7,19 +7,22 @@ use std::process::{Child, Command, Stdio};
 use reqwest::Client;
 use serde_json::{Value, json};
 
-/// How an element is named in an answer, by the protocol.
+use super::waiting::DEADLINE;
+
+/// The JSON key of an element reference in WebDriver responses.
 const ELEMENT: &str = "element-6066-11e4-a52e-4f735466cecf";
 
-/// The driver and its port. It ends where the port that the system gave it for IPv4 is somebody else's for IPv6.
+/// Returns the driver and its port. Returns `None` if the driver exits, which happens when its IPv4
+/// port is already in use on IPv6.
 fn start_driver() -> Option<(Child, String)> {
     let mut command = Command::new("chromedriver");
     let mut driver = command.arg("--port=0").stdout(Stdio::piped()).spawn().unwrap();
     let lines = BufReader::new(driver.stdout.take().unwrap()).lines().map_while(Result::ok);
-    let said = |line: String| {
+    let parse_port = |line: String| {
         let (_, port) = line.split_once("successfully on port ")?;
         Some(port.trim_end_matches('.').to_owned())
     };
-    match lines.into_iter().find_map(said) {
+    match lines.into_iter().find_map(parse_port) {
         Some(port) => Some((driver, port)),
         None => {
             driver.wait().unwrap();
@@ -28,7 +31,7 @@ fn start_driver() -> Option<(Child, String)> {
     }
 }
 
-/// Chromium with a profile of its own; it ends with the test.
+/// Chromium with a temporary profile. Dropping this value closes the browser.
 pub struct Browser {
     driver: Child,
     client: Client,
@@ -37,7 +40,7 @@ pub struct Browser {
 }
 
 impl Browser {
-    /// A window of this width that prefers a language such as `zh-CN`.
+    /// Opens a window `width` pixels wide with a preferred language, for example `zh-CN`.
     pub async fn start(language: &str, width: u32) -> Self {
         let (driver, port) = std::iter::repeat_with(start_driver).flatten().next().unwrap();
         let profile = tempfile::tempdir().unwrap();
@@ -58,7 +61,7 @@ impl Browser {
             arguments.push("--no-sandbox".to_owned());
         }
         let options = json!({ "args": arguments, "prefs": { "intl.accept_languages": language } });
-        let wanted =
+        let capabilities =
             json!({ "capabilities": { "alwaysMatch": { "goog:chromeOptions": options } } });
         let mut browser = Self {
             driver,
@@ -66,28 +69,30 @@ impl Browser {
             session: format!("http://127.0.0.1:{port}/session"),
             _profile: profile,
         };
-        let id = browser.post("", wanted).await["sessionId"].as_str().unwrap().to_owned();
+        let id = browser.post("", capabilities).await["sessionId"].as_str().unwrap().to_owned();
         browser.session = format!("{}/{id}", browser.session);
         let size =
             json!({ "width": width, "height": 900, "deviceScaleFactor": 1, "mobile": false });
-        browser.tell("Emulation.setDeviceMetricsOverride", size).await;
+        browser.devtools("Emulation.setDeviceMetricsOverride", size).await;
         browser
     }
 
     async fn post(&self, path: &str, body: Value) -> Value {
-        self.ask(path, &body).await.unwrap_or_else(|answer| panic!("{path} {body}: {answer}"))
+        self.try_post(path, &body)
+            .await
+            .unwrap_or_else(|response| panic!("{path} {body}: {response}"))
     }
 
-    async fn ask(&self, path: &str, body: &Value) -> Result<Value, Value> {
+    async fn try_post(&self, path: &str, body: &Value) -> Result<Value, Value> {
         let request = self.client.post(format!("{}{path}", self.session)).body(body.to_string());
-        let answer = request.send().await.unwrap();
-        let is_done = answer.status().is_success();
-        let mut answer: Value = serde_json::from_slice(&answer.bytes().await.unwrap()).unwrap();
-        if is_done { Ok(answer["value"].take()) } else { Err(answer) }
+        let response = request.send().await.unwrap();
+        let is_success = response.status().is_success();
+        let mut response: Value = serde_json::from_slice(&response.bytes().await.unwrap()).unwrap();
+        if is_success { Ok(response["value"].take()) } else { Err(response) }
     }
 
-    /// A command of the browser's own protocol.
-    pub async fn tell(&self, command: &str, parameters: Value) {
+    /// Sends a Chrome DevTools Protocol command.
+    pub async fn devtools(&self, command: &str, parameters: Value) {
         self.post("/goog/cdp/execute", json!({ "cmd": command, "params": parameters })).await;
     }
 
@@ -95,12 +100,12 @@ impl Browser {
         self.post("/url", json!({ "url": url })).await;
     }
 
-    /// What a script returns.
+    /// Runs JavaScript in the page and returns the result.
     pub async fn run(&self, script: &str) -> Value {
         self.post("/execute/sync", json!({ "script": script, "args": [] })).await
     }
 
-    /// The text that a person reads.
+    /// The visible text of the page.
     pub async fn text(&self) -> String {
         let text = self.run("return document.body.innerText").await;
         text.as_str().unwrap_or_default().to_owned()
@@ -116,22 +121,21 @@ impl Browser {
         let xpath = format!("//*[self::a or self::button][contains(normalize-space(.), '{text}')]");
         loop {
             let element = self.element(&xpath).await;
-            match self.ask(&format!("{element}/click"), &json!({})).await {
+            match self.try_post(&format!("{element}/click"), &json!({})).await {
                 Ok(_) => return,
-                // The page has refreshed itself since.
-                Err(answer) => assert_eq!(answer["value"]["error"], "stale element reference"),
+                // The page refreshed between the lookup and the click.
+                Err(response) => assert_eq!(response["value"]["error"], "stale element reference"),
             }
         }
     }
 
-    /// Types into the field of this name.
     pub async fn fill(&self, name: &str, text: &str) {
         let element = self.element(&format!("//*[@name='{name}'][not(@type='hidden')]")).await;
         self.post(&format!("{element}/clear"), json!({})).await;
         self.post(&format!("{element}/value"), json!({ "text": text })).await;
     }
 
-    /// Presses a key, which the protocol names by a character, or types a text, wherever the focus is.
+    /// Sends keystrokes to the focused element. WebDriver encodes special keys as characters.
     pub async fn press(&self, keys: &str) {
         let step = |key: char| {
             ["keyDown", "keyUp"].map(|kind| json!({ "type": kind, "value": key.to_string() }))
@@ -141,22 +145,22 @@ impl Browser {
         self.post("/actions", json!({ "actions": [keyboard] })).await;
     }
 
-    /// Waits until the page says something.
-    pub async fn until_says(&self, text: &str) {
+    /// Waits until the page contains `text`.
+    pub async fn until_text(&self, text: &str) {
         let start = std::time::Instant::now();
         loop {
-            let said = self.text().await;
-            if said.contains(text) {
+            let output = self.text().await;
+            if output.contains(text) {
                 return;
             }
-            assert!(start.elapsed() < super::DEADLINE, "{text:?} is not in\n{said}");
+            assert!(start.elapsed() < DEADLINE, "{text:?} is not in\n{output}");
             tokio::time::sleep(std::time::Duration::from_millis(50)).await;
         }
     }
 }
 
 impl Drop for Browser {
-    /// The driver ends its browser when it is asked to, not when it is killed.
+    /// Deletes the session first, because killing the driver would leave the browser running.
     fn drop(&mut self) {
         let session: url::Url = self.session.parse().unwrap();
         let address = ("127.0.0.1", session.port().unwrap());

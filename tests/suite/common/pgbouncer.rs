@@ -1,11 +1,12 @@
-//! A proxy that gives each transaction another connection.
-#![allow(dead_code)]
+//! A pooling proxy that may run each transaction on a different server connection.
 
 use std::net::TcpStream;
 use std::process::{Child, Stdio};
 use std::time::Instant;
 
-use super::{DEADLINE, as_user, free_port, run};
+use super::process::run;
+use super::server::{as_user, free_port};
+use super::waiting::DEADLINE;
 
 /// Connections to the server that all clients share.
 pub const SERVER_CONNECTIONS: i64 = 3;
@@ -41,7 +42,7 @@ impl PgBouncer {
         let process = command.spawn().unwrap();
         let start = Instant::now();
         while TcpStream::connect(("127.0.0.1", port)).is_err() {
-            assert!(start.elapsed() < DEADLINE, "PgBouncer does not listen");
+            assert!(start.elapsed() < DEADLINE, "PgBouncer did not start listening");
             std::thread::sleep(std::time::Duration::from_millis(10));
         }
         Self { process, port, _folder: folder }

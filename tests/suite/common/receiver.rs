@@ -1,4 +1,4 @@
-//! A payment interface as it should be: it stores the key of a message with the change that the message wants.
+//! An idempotent payment API that serves as an HTTP outbox target.
 
 use std::collections::HashMap;
 use std::net::TcpListener;
@@ -8,27 +8,27 @@ use std::time::Duration;
 use actix_web::dev::ServerHandle;
 use actix_web::{App, HttpRequest, HttpResponse, HttpServer, web};
 
-/// As CMQ's.
+/// The same limit as in CMQ.
 const MAX_BODY_BYTES: usize = 1 << 20;
 
-/// What happens to a request.
+/// How the server handles requests.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Mood {
-    /// The change is made, once a key.
-    Willing,
-    /// The change is made, and the answer does not come.
-    LosesAnswers,
-    /// Every other request fails, half of them after the change was made.
-    Moody,
-    /// This status, and no change.
+    /// Applies the payment once per idempotency key.
+    Accepts,
+    /// Applies the payment but responds with 502.
+    LosesResponses,
+    /// Fails every second request, alternately before and after applying the payment.
+    Flaky,
+    /// Responds with this status without applying the payment.
     Refuses(u16),
-    /// No answer for a long time.
+    /// Responds with 503 after 30 s.
     Hangs,
 }
 
 #[derive(Default)]
-struct Books {
-    /// Keys, each with what it came with first.
+struct Ledger {
+    /// The first body received with each idempotency key.
     keys: HashMap<String, web::Bytes>,
     balances: HashMap<i64, i64>,
     requests: u64,
@@ -37,19 +37,19 @@ struct Books {
 
 pub struct Receiver {
     pub url: String,
-    books: Arc<Mutex<Books>>,
+    ledger: Arc<Mutex<Ledger>>,
     mood: Arc<Mutex<Mood>>,
     server: ServerHandle,
 }
 
-type State = (Arc<Mutex<Books>>, Arc<Mutex<Mood>>);
+type State = (Arc<Mutex<Ledger>>, Arc<Mutex<Mood>>);
 
 impl Receiver {
     pub fn start() -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let url = format!("http://{}/payments", listener.local_addr().unwrap());
-        let (books, mood) = (Arc::<Mutex<Books>>::default(), Arc::new(Mutex::new(Mood::Willing)));
-        let state: State = (books.clone(), mood.clone());
+        let (ledger, mood) = (Arc::<Mutex<Ledger>>::default(), Arc::new(Mutex::new(Mood::Accepts)));
+        let state: State = (ledger.clone(), mood.clone());
         let (started, handle) = std::sync::mpsc::channel();
         std::thread::spawn(move || {
             actix_web::rt::System::new().block_on(async move {
@@ -69,7 +69,7 @@ impl Receiver {
                 server.await.unwrap();
             });
         });
-        Self { url, books, mood, server: handle.recv().unwrap() }
+        Self { url, ledger, mood, server: handle.recv().unwrap() }
     }
 
     pub fn set_mood(&self, mood: Mood) {
@@ -77,51 +77,51 @@ impl Receiver {
     }
 
     pub fn total(&self) -> i64 {
-        self.books.lock().unwrap().balances.values().sum()
+        self.ledger.lock().unwrap().balances.values().sum()
     }
 
     pub fn balance(&self, account: i64) -> i64 {
-        self.books.lock().unwrap().balances.get(&account).copied().unwrap_or(0)
+        self.ledger.lock().unwrap().balances.get(&account).copied().unwrap_or(0)
     }
 
-    /// Distinct keys that came.
+    /// The number of distinct idempotency keys applied.
     pub fn keys(&self) -> usize {
-        self.books.lock().unwrap().keys.len()
+        self.ledger.lock().unwrap().keys.len()
     }
 
     pub fn requests(&self) -> u64 {
-        self.books.lock().unwrap().requests
+        self.ledger.lock().unwrap().requests
     }
 
     /// A header of the last request.
     pub fn header(&self, name: &str) -> Option<String> {
-        let books = self.books.lock().unwrap();
-        books.headers.iter().find(|(known, _)| known == name).map(|(_, value)| value.clone())
+        let ledger = self.ledger.lock().unwrap();
+        ledger.headers.iter().find(|(known, _)| known == name).map(|(_, value)| value.clone())
     }
 }
 
 impl Drop for Receiver {
     fn drop(&mut self) {
-        // Sent at once; nobody waits for the end.
+        // `stop` sends its command immediately; the future only waits for completion.
         drop(self.server.stop(false));
     }
 }
 
 async fn pay(request: HttpRequest, body: web::Bytes, state: web::Data<State>) -> HttpResponse {
-    let (books, mood) = state.get_ref();
+    let (ledger, mood) = state.get_ref();
     let mood = *mood.lock().unwrap();
     let number = {
-        let mut books = books.lock().unwrap();
-        books.requests += 1;
+        let mut ledger = ledger.lock().unwrap();
+        ledger.requests += 1;
         let headers = request.headers().iter();
-        books.headers = headers
+        ledger.headers = headers
             .map(|(name, value)| (name.to_string(), value.to_str().unwrap().to_owned()))
             .collect();
-        books.requests
+        ledger.requests
     };
     let (fails_before, fails_after) = match mood {
-        Mood::Willing | Mood::LosesAnswers => (false, mood == Mood::LosesAnswers),
-        Mood::Moody => (number % 4 == 1, number % 4 == 3),
+        Mood::Accepts | Mood::LosesResponses => (false, mood == Mood::LosesResponses),
+        Mood::Flaky => (number % 4 == 1, number % 4 == 3),
         Mood::Refuses(status) => {
             let status = actix_web::http::StatusCode::from_u16(status).unwrap();
             return HttpResponse::build(status).body("no, thank you");
@@ -137,16 +137,16 @@ async fn pay(request: HttpRequest, body: web::Bytes, state: web::Data<State>) ->
     let key = request.headers().get("idempotency-key").unwrap().to_str().unwrap().to_owned();
     let payment: serde_json::Value = serde_json::from_slice(&body).unwrap();
     {
-        let mut books = books.lock().unwrap();
-        match books.keys.get(&key) {
-            // The key of another payment.
+        let mut ledger = ledger.lock().unwrap();
+        match ledger.keys.get(&key) {
+            // The key was reused for a different payment.
             Some(known) if *known != body => return HttpResponse::UnprocessableEntity().finish(),
             Some(_) => {}
             None => {
                 let number = |name: &str| payment[name].as_i64().unwrap();
                 let (account, amount) = (number("account_id"), number("points"));
-                *books.balances.entry(account).or_default() += amount;
-                books.keys.insert(key, body);
+                *ledger.balances.entry(account).or_default() += amount;
+                ledger.keys.insert(key, body);
             }
         }
     }

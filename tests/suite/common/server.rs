@@ -1,5 +1,4 @@
-//! A database server of a test's own, to be stopped and started.
-#![allow(dead_code)]
+//! A database server that belongs to one test, which may stop and restart it.
 
 use std::cell::RefCell;
 use std::fs::File;
@@ -8,15 +7,17 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
-use super::{Kind, from_environment};
+use super::environment::required_env;
+use super::kind::Kind;
+use super::waiting::DEADLINE;
 
 pub struct PrivateServer {
     kind: Kind,
     folder: tempfile::TempDir,
     port: u16,
-    /// Of the server's command line.
+    /// Extra command-line options.
     options: Vec<String>,
-    /// MariaDB's; PostgreSQL puts itself in the background.
+    /// Set for MySQL and MariaDB only; PostgreSQL runs as a daemon.
     process: RefCell<Option<Child>>,
 }
 
@@ -26,14 +27,14 @@ impl PrivateServer {
         Self::start_with(kind, |_| Vec::new())
     }
 
-    /// With options that may name files in its folder.
+    /// `options` receives the server's directory and returns extra command-line options.
     pub fn start_with(kind: Kind, options: impl FnOnce(&Path) -> Vec<String>) -> Self {
         let folder = tempfile::tempdir().unwrap();
         let options = options(folder.path());
         let port = free_port();
         let server = Self { kind, folder, port, options, process: RefCell::new(None) };
         if kind == Kind::Mysql {
-            let new = from_environment("TEST_MYSQL_DATA");
+            let new = required_env("TEST_MYSQL_DATA");
             run(Command::new("cp").args(["-r", &new, &server.data()]));
         }
         if is_root() {
@@ -53,7 +54,7 @@ impl PrivateServer {
         server
     }
 
-    /// A standby of this PostgreSQL, which has each commit before its client knows of it.
+    /// Starts a synchronous standby of this PostgreSQL server.
     pub fn standby(&self) -> Self {
         let folder = tempfile::tempdir().unwrap();
         if is_root() {
@@ -64,7 +65,7 @@ impl PrivateServer {
         let (data, port) = (standby.data(), self.port.to_string());
         let source = ["-h", "127.0.0.1", "-p", &port, "-U", "hapax"];
         run(standby.postgres("pg_basebackup").args(["-D", &data, "-R"]).args(source));
-        // It is this server's, which has its socket beside its data.
+        // The backup includes the primary's socket lock file, which is in the data directory.
         std::fs::remove_file(format!("{data}/.s.PGSQL.{port}.lock")).unwrap();
         standby.start();
         for sql in ["ALTER SYSTEM SET synchronous_standby_names = '*'", "SELECT pg_reload_conf()"] {
@@ -73,11 +74,11 @@ impl PrivateServer {
         standby
     }
 
-    /// Goes on as the primary, at the address of the last one, which has stopped.
-    pub fn take_the_place_of(&mut self, last: &Self) {
+    /// Promotes this standby and moves it to the port of the stopped primary.
+    pub fn take_over_from(&mut self, primary: &Self) {
         self.promote();
         self.stop();
-        self.port = last.port;
+        self.port = primary.port;
         self.start();
     }
 
@@ -100,13 +101,13 @@ impl PrivateServer {
     pub fn start(&self) {
         let (data, port) = (self.data(), self.port);
         if self.kind == Kind::Mysql {
-            let mut command = self.as_user(from_environment("TEST_MYSQL_SERVER").into());
+            let mut command = self.as_user(required_env("TEST_MYSQL_SERVER").into());
             command.args(["--no-defaults", "--bind-address=127.0.0.1", "--skip-log-bin"]);
             command.args([format!("--port={port}"), format!("--datadir={data}")]);
             command.args([format!("--socket={data}/socket"), self.tmpdir()]).args(&self.options);
             command.stdout(Stdio::null()).stderr(File::create(self.log()).unwrap());
             *self.process.borrow_mut() = Some(command.spawn().unwrap());
-            return self.until_it_listens();
+            return self.wait_until_listening();
         }
         let more = self.options.join(" ");
         let options = format!("-p {port} -k {data} -c listen_addresses=127.0.0.1 {more}");
@@ -115,12 +116,13 @@ impl PrivateServer {
         run(command.args(["-D", &data, "-w", "-l", &log, "-o", &options, "start"]));
     }
 
-    /// A MariaDB that starts deletes what looks like temporary tables, also those of another that runs.
+    /// Each server needs its own directory: at startup MariaDB deletes all temporary table files
+    /// there, even those of another running server.
     fn tmpdir(&self) -> String {
         format!("--tmpdir={}", self.folder.path().display())
     }
 
-    /// Stops as a crash would.
+    /// Stops the server without a clean shutdown, to simulate a crash.
     pub fn stop(&self) {
         if let Some(mut process) = self.process.borrow_mut().take() {
             process.kill().unwrap();
@@ -140,13 +142,13 @@ impl PrivateServer {
         run(self.postgres("pg_ctl").args(["-D", &self.data(), "-w", "promote"]));
     }
 
-    fn until_it_listens(&self) {
+    fn wait_until_listening(&self) {
         let start = Instant::now();
         while TcpStream::connect(("127.0.0.1", self.port)).is_err() {
             let log = || std::fs::read_to_string(self.log()).unwrap();
             let exit = self.process.borrow_mut().as_mut().unwrap().try_wait().unwrap();
             assert!(exit.is_none(), "the server exited during startup: {}", log());
-            assert!(start.elapsed() < super::DEADLINE, "the server does not listen: {}", log());
+            assert!(start.elapsed() < DEADLINE, "the server does not listen: {}", log());
             std::thread::sleep(Duration::from_millis(20));
         }
     }
@@ -167,7 +169,7 @@ impl PrivateServer {
     }
 
     fn postgres(&self, name: &str) -> Command {
-        self.as_user(PathBuf::from(from_environment("TEST_POSTGRES_BIN")).join(name))
+        self.as_user(PathBuf::from(required_env("TEST_POSTGRES_BIN")).join(name))
     }
 
     fn as_user(&self, program: PathBuf) -> Command {
@@ -177,17 +179,15 @@ impl PrivateServer {
     }
 }
 
-/// The servers refuse to run as root. `setpriv` leaves the program in its place, so that it is the
-/// process to be stopped.
+/// Runs `program` as `user` when the tests run as root, because the servers refuse to run as root.
+/// `setpriv` does not fork, so killing the child kills the server.
 pub fn as_user(user: &str, program: PathBuf) -> Command {
-    match is_root() {
-        true => {
-            let mut command = Command::new("setpriv");
-            command.args(["--reuid", user, "--regid", user, "--init-groups", "--"]).arg(program);
-            command
-        }
-        false => Command::new(program),
+    if !is_root() {
+        return Command::new(program);
     }
+    let mut command = Command::new("setpriv");
+    command.args(["--reuid", user, "--regid", user, "--init-groups", "--"]).arg(program);
+    command
 }
 
 impl Drop for PrivateServer {
@@ -209,7 +209,6 @@ fn run(command: &mut Command) {
     assert!(output.status.success(), "{command:?}: {errors}");
 }
 
-/// A loopback port that nobody listens on.
 pub fn free_port() -> u16 {
     TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port()
 }

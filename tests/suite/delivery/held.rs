@@ -1,4 +1,4 @@
-//! Held messages: what is tried again, what is left to a person, and what a person can do.
+//! Held messages: automatic retries, dead letters and operator commands.
 
 use std::collections::HashSet;
 use std::path::PathBuf;
@@ -8,8 +8,8 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use crate::common::{
-    Database, Diary, Kind, POINTS_APPLIER, Prepared, client, config_text, emulator, eventually,
-    hapax, parse_config, points, random, run, send_all, until_empty,
+    Database, Kind, POINTS_APPLIER, Recorder, TestService, client, config_text, emulator,
+    eventually, hapax, parse_config, points, random, run, send_all, until_empty,
 };
 use hapax::emulator::Emulator;
 use hapax::event::Envelope;
@@ -19,35 +19,36 @@ use rand::rngs::StdRng;
 use serde_json::Value;
 
 crate::on_each_database!(
-    what_fails_for_a_while_is_applied_from_the_table,
-    what_never_works_is_left_to_a_person_in_the_end,
-    a_person_sees_and_settles_what_is_held,
+    a_held_message_is_applied_once_the_failure_clears,
+    a_message_that_keeps_failing_becomes_a_dead_letter,
+    an_operator_can_list_retry_and_discard_held_messages,
     copies_of_a_discarded_conflict_are_not_held_again,
-    what_was_no_event_is_one_when_the_envelope_is_mended,
-    a_storm_of_copies_costs_one_run_and_one_row,
+    held_messages_are_parsed_again_after_the_envelope_is_fixed,
+    many_copies_cost_one_applier_call_and_one_held_row,
     every_one_of_thousands_of_bodies_is_applied_or_held,
-    an_event_that_a_wrong_statement_had_is_applied_again,
+    an_event_can_be_reapplied_after_its_statement_is_fixed,
 );
 
 #[derive(Clone, Default)]
-struct Sometimes {
+struct SwitchableApplier {
     works: Arc<AtomicBool>,
     runs: Arc<AtomicUsize>,
 }
 
-impl Applier for Sometimes {
+impl Applier for SwitchableApplier {
     type Payload = Value;
 
     fn apply(&self, _: &mut Tx, _: &Event<'_, Value>) -> Result<(), Error> {
         self.runs.fetch_add(1, Ordering::SeqCst);
-        match self.works.load(Ordering::SeqCst) {
-            true => Ok(()),
-            false => Err(Error::retry("the partner is away")),
+        if self.works.load(Ordering::SeqCst) {
+            Ok(())
+        } else {
+            Err(Error::retry("the partner is away"))
         }
     }
 }
 
-/// A configuration whose held messages are tried again after a second.
+/// A configuration that retries held messages every second.
 fn config_of(database: &Database, emulator: &Emulator, more: &str) -> hapax::config::Config {
     let mut config = parse_config(&config_text(database, &emulator.endpoint(), more));
     config.held.first_pause = Duration::from_secs(1);
@@ -55,34 +56,35 @@ fn config_of(database: &Database, emulator: &Emulator, more: &str) -> hapax::con
     config
 }
 
-async fn what_fails_for_a_while_is_applied_from_the_table(kind: Kind) {
+async fn a_held_message_is_applied_once_the_failure_clears(kind: Kind) {
     let database = Database::new(kind);
     let emulator = emulator(&["orders"]);
     send_all(&client(&emulator.endpoint()), "orders", &[points("evt-1", 1, 1)]).await;
-    let applier = Sometimes::default();
-    let (works, diary) = (applier.works.clone(), Diary::default());
-    let service = Prepared::new(config_of(&database, &emulator, ""));
-    let service = service.applier("points.awarded", applier).observe(diary.observer());
+    let applier = SwitchableApplier::default();
+    let (works, recorder) = (applier.works.clone(), Recorder::default());
+    let service = TestService::new(config_of(&database, &emulator, ""));
+    let service = service.applier("points.awarded", applier).observe(recorder.observer());
     let running = service.start().await.unwrap();
     until_empty(&emulator, "orders").await;
     assert_eq!((database.held(), database.processed()), (vec!["failing".to_owned()], 0));
-    eventually("it is tried from the table", || diary.count("held again failing") > 0).await;
+    eventually("the held message is retried", || recorder.count("held again failing") > 0).await;
     works.store(true, Ordering::SeqCst);
-    eventually("it is applied", || database.processed() == 1 && database.held().is_empty()).await;
-    eventually("that is told", || diary.count("applied evt-1") == 1).await;
+    eventually("the event is applied", || database.processed() == 1 && database.held().is_empty())
+        .await;
+    eventually("the observer is notified", || recorder.count("applied evt-1") == 1).await;
     running.drain().await;
 }
 
-async fn what_never_works_is_left_to_a_person_in_the_end(kind: Kind) {
+async fn a_message_that_keeps_failing_becomes_a_dead_letter(kind: Kind) {
     let database = Database::new(kind);
     let emulator = emulator(&["orders"]);
     send_all(&client(&emulator.endpoint()), "orders", &[points("evt-1", 1, 1)]).await;
-    let applier = Sometimes::default();
+    let applier = SwitchableApplier::default();
     let mut config = config_of(&database, &emulator, "");
     config.held.give_up_after = Duration::from_secs(2);
-    let service = Prepared::new(config).applier("points.awarded", applier);
+    let service = TestService::new(config).applier("points.awarded", applier);
     let running = service.start().await.unwrap();
-    eventually("it is given up", || {
+    eventually("retries stop", || {
         database.try_processed().is_some() && database.held() == ["given_up"]
     })
     .await;
@@ -90,10 +92,10 @@ async fn what_never_works_is_left_to_a_person_in_the_end(kind: Kind) {
     running.drain().await;
 }
 
-/// The program with a configuration file.
-struct Tool(PathBuf);
+/// Runs hapax commands with this configuration file.
+struct Cli(PathBuf);
 
-impl Tool {
+impl Cli {
     fn command(&self, arguments: &[&str]) -> Command {
         let mut command = hapax();
         command.args(arguments).arg("--config").arg(&self.0);
@@ -112,17 +114,17 @@ impl Tool {
         output.lines().map(|line| serde_json::from_str(line).unwrap()).collect()
     }
 
-    fn answered(&self, arguments: &[&str], answer: &str) -> String {
+    fn run_with_input(&self, arguments: &[&str], input: &str) -> String {
         use std::io::Write;
         let mut command = self.command(arguments);
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
         let mut child = command.spawn().unwrap();
-        child.stdin.take().unwrap().write_all(answer.as_bytes()).unwrap();
+        child.stdin.take().unwrap().write_all(input.as_bytes()).unwrap();
         String::from_utf8(child.wait_with_output().unwrap().stdout).unwrap()
     }
 }
 
-async fn a_person_sees_and_settles_what_is_held(kind: Kind) {
+async fn an_operator_can_list_retry_and_discard_held_messages(kind: Kind) {
     let database = Database::new(kind).with_accounts(1);
     let emulator = emulator(&["orders"]);
     let client = client(&emulator.endpoint());
@@ -130,8 +132,8 @@ async fn a_person_sees_and_settles_what_is_held(kind: Kind) {
     let text = config_text(&database, &emulator.endpoint(), &applier);
     let file = database.folder.path().join("hapax.toml");
     std::fs::write(&file, &text).unwrap();
-    let tool = Tool(file);
-    let running = Prepared::new(parse_config(&text)).start().await.unwrap();
+    let cli = Cli(file);
+    let running = TestService::new(parse_config(&text)).start().await.unwrap();
     send_all(&client, "orders", &[points("evt-1", 1, 10)]).await;
     until_empty(&emulator, "orders").await;
     send_all(&client, "orders", &[points("evt-1", 1, 99)]).await;
@@ -140,60 +142,63 @@ async fn a_person_sees_and_settles_what_is_held(kind: Kind) {
     until_empty(&emulator, "orders").await;
     running.drain().await;
 
-    let listed = tool.json(&["held", "list", "--json"]);
+    let listed = cli.json(&["held", "list", "--json"]);
     let reason =
         |of: &str| listed.iter().find(|held| held["reason"] == of).unwrap()["id"].to_string();
     assert_eq!(listed.len(), 3, "{listed:?}");
     let (conflict, failing, malformed) =
         (reason("conflict"), reason("failing"), reason("malformed"));
-    assert_eq!(tool.json(&["held", "list", "--json", "--for-a-person"]).len(), 2);
-    let causes = tool.json(&["held", "causes", "--json"]);
+    assert_eq!(cli.json(&["held", "list", "--json", "--for-a-person"]).len(), 2);
+    let causes = cli.json(&["held", "causes", "--json"]);
     assert_eq!(causes.len(), 3, "{causes:?}");
     assert!(causes.iter().all(|cause| cause["messages"] == 1), "{causes:?}");
-    assert_eq!(tool.json(&["held", "list", "--json", "--reason", "conflict"]).len(), 1);
-    assert_eq!(tool.json(&["held", "list", "--json", "--type", "points.awarded"]).len(), 2);
-    assert_eq!(tool.json(&["held", "list", "--json", "--queue", "another"]).len(), 0);
-    assert_eq!(tool.json(&["held", "list", "--json", "--older-than", "1h"]).len(), 0);
-    let (code, output) = tool.run(&["held", "list", "--reason", "boredom"]);
+    assert_eq!(cli.json(&["held", "list", "--json", "--reason", "conflict"]).len(), 1);
+    assert_eq!(cli.json(&["held", "list", "--json", "--type", "points.awarded"]).len(), 2);
+    assert_eq!(cli.json(&["held", "list", "--json", "--queue", "another"]).len(), 0);
+    assert_eq!(cli.json(&["held", "list", "--json", "--older-than", "1h"]).len(), 0);
+    let (code, output) = cli.run(&["held", "list", "--reason", "boredom"]);
     assert!(code == 2 && output.contains("past_horizon"), "{output}");
-    let (_, output) = tool.run(&["held", "list"]);
+    let (_, output) = cli.run(&["held", "list"]);
     assert!(output.starts_with("ID") && output.contains("by a person"), "{output}");
 
-    let (code, output) = tool.run(&["held", "show", &conflict]);
+    let (code, output) = cli.run(&["held", "show", &conflict]);
     assert_eq!(code, 0, "{output}");
     assert!(output.contains("≠ payload/points: 10 was applied, 99 came"), "{output}");
-    let shown = tool.json(&["held", "show", &conflict, "--json"]).remove(0);
+    let shown = cli.json(&["held", "show", &conflict, "--json"]).remove(0);
     assert_eq!(shown["differences"][0]["pointer"], "/points");
     assert_eq!(shown["applied"]["payload"], r#"{"account_id":1,"points":10}"#);
-    let (code, output) = tool.run(&["held", "show", &malformed]);
+    let (code, output) = cli.run(&["held", "show", &malformed]);
     assert!(code == 0 && output.contains("the body is no event"), "{output}");
-    assert!(!output.contains('\u{1b}'), "nothing from outside controls the terminal");
-    assert_eq!(tool.run(&["held", "show", "999"]).0, 1);
+    assert!(!output.contains('\u{1b}'), "control characters must be escaped");
+    assert_eq!(cli.run(&["held", "show", "999"]).0, 1);
 
-    let (code, output) = tool.run(&["held", "retry", &failing]);
+    let (code, output) = cli.run(&["held", "retry", &failing]);
     assert!(code == 1 && output.contains("changed 0 rows"), "{output}");
     database.execute("INSERT INTO account VALUES (7, 0)");
-    assert_eq!(tool.run(&["held", "retry", &failing]), (0, format!("{failing}: applied\n")));
+    assert_eq!(cli.run(&["held", "retry", &failing]), (0, format!("{failing}: applied\n")));
     assert_eq!((database.balance(7), database.processed()), (5, 2));
-    let (code, output) = tool.run(&["held", "retry", "--all", "--reason", "conflict"]);
+    let (code, output) = cli.run(&["held", "retry", "--all", "--reason", "conflict"]);
     assert!(code == 1 && output.contains("still held (conflict)"), "{output}");
     assert_eq!(database.balance(1), 10);
 
-    let exported = tool.json(&["held", "export", "--reason", "conflict"]).remove(0);
+    let exported = cli.json(&["held", "export", "--reason", "conflict"]).remove(0);
     assert_eq!(exported["body"], points("evt-1", 1, 99));
-    assert!(tool.answered(&["held", "discard", &conflict], "no\n").contains("kept"));
-    assert!(!tool.answered(&["held", "discard", &conflict], "").contains("discarded"), "no answer");
+    assert!(cli.run_with_input(&["held", "discard", &conflict], "no\n").contains("kept"));
+    assert!(
+        !cli.run_with_input(&["held", "discard", &conflict], "").contains("discarded"),
+        "empty input"
+    );
     assert_eq!(database.held().len(), 2);
     let discard = ["held", "discard", &conflict, "--note", "a test"];
-    assert!(tool.answered(&discard, "yes\n").contains("discarded"));
+    assert!(cli.run_with_input(&discard, "yes\n").contains("discarded"));
     let notes = database.texts("SELECT note AS value FROM held_decision");
     assert_eq!((notes, database.held()), (vec!["a test".to_owned()], vec!["malformed".to_owned()]));
 
-    let known = tool.json(&["inspect", "evt-1", "--json"]).remove(0);
+    let known = cli.json(&["inspect", "evt-1", "--json"]).remove(0);
     assert_eq!(known["claim"]["event_type"], "points.awarded");
     assert_eq!(known["decisions"][0]["reason"], "conflict");
-    assert_eq!(tool.json(&["held", "causes", "--json"]).len(), 1);
-    assert!(tool.run(&["inspect", "evt-9"]).1.starts_with("evt-9: not applied"));
+    assert_eq!(cli.json(&["held", "causes", "--json"]).len(), 1);
+    assert!(cli.run(&["inspect", "evt-9"]).1.starts_with("evt-9: not applied"));
 }
 
 async fn copies_of_a_discarded_conflict_are_not_held_again(kind: Kind) {
@@ -201,28 +206,28 @@ async fn copies_of_a_discarded_conflict_are_not_held_again(kind: Kind) {
     let emulator = emulator(&["orders"]);
     let client = client(&emulator.endpoint());
     let text = config_text(&database, &emulator.endpoint(), POINTS_APPLIER);
-    let tool = Tool(database.folder.path().join("hapax.toml"));
-    std::fs::write(&tool.0, &text).unwrap();
-    let diary = Diary::default();
+    let cli = Cli(database.folder.path().join("hapax.toml"));
+    std::fs::write(&cli.0, &text).unwrap();
+    let recorder = Recorder::default();
     let running =
-        Prepared::new(parse_config(&text)).observe(diary.observer()).start().await.unwrap();
+        TestService::new(parse_config(&text)).observe(recorder.observer()).start().await.unwrap();
     send_all(&client, "orders", &[points("evt-1", 1, 1)]).await;
     until_empty(&emulator, "orders").await;
     send_all(&client, "orders", &[points("evt-1", 1, 99)]).await;
-    eventually("it is a conflict", || database.held() == ["conflict"]).await;
+    eventually("the conflict is held", || database.held() == ["conflict"]).await;
     let id = database.texts("SELECT CAST(id AS CHAR(9)) AS value FROM held_message").remove(0);
-    let (code, output) = tool.run(&["held", "discard", id.trim(), "--yes"]);
+    let (code, output) = cli.run(&["held", "discard", id.trim(), "--yes"]);
     assert_eq!(code, 0, "{output}");
     send_all(&client, "orders", &[points("evt-1", 1, 99), points("evt-1", 1, 77)]).await;
     until_empty(&emulator, "orders").await;
-    eventually("another payload is another conflict", || database.held() == ["conflict"]).await;
-    eventually("the copy is known", || diary.count("duplicate evt-1") == 1).await;
+    eventually("a third payload is a new conflict", || database.held() == ["conflict"]).await;
+    eventually("the copy counts as a duplicate", || recorder.count("duplicate evt-1") == 1).await;
     running.drain().await;
     assert_eq!((database.balance(1), database.held().len()), (1, 1));
 }
 
-/// A person tries it again, which does not work yet; then the service does.
-async fn what_was_no_event_is_one_when_the_envelope_is_mended(kind: Kind) {
+/// The operator's retry parses the messages but fails to apply them. The service retries later.
+async fn held_messages_are_parsed_again_after_the_envelope_is_fixed(kind: Kind) {
     let database = Database::new(kind).with_accounts(1);
     let emulator = emulator(&["orders"]);
     let text = config_text(&database, &emulator.endpoint(), POINTS_APPLIER);
@@ -232,9 +237,9 @@ async fn what_was_no_event_is_one_when_the_envelope_is_mended(kind: Kind) {
         parse_config(&text.replace("polling_wait = \"1s\"", &envelope))
     };
     let client = client(&emulator.endpoint());
-    // One message has no type by that, the other one a wrong type.
+    // The first pointer finds no event type, and the second finds a wrong one.
     for (number, pointer) in ["/kind", "/event_id"].into_iter().enumerate() {
-        let running = Prepared::new(wrong(pointer)).start().await.unwrap();
+        let running = TestService::new(wrong(pointer)).start().await.unwrap();
         send_all(&client, "orders", &[points(&format!("evt-{number}"), 99, 1)]).await;
         until_empty(&emulator, "orders").await;
         running.drain().await;
@@ -242,31 +247,31 @@ async fn what_was_no_event_is_one_when_the_envelope_is_mended(kind: Kind) {
     assert_eq!(database.held(), ["malformed", "unknown_type"]);
     let file = database.folder.path().join("hapax.toml");
     std::fs::write(&file, &text).unwrap();
-    let (code, output) = Tool(file).run(&["held", "retry", "--all"]);
+    let (code, output) = Cli(file).run(&["held", "retry", "--all"]);
     assert!(code == 1 && output.matches("still held (failing)").count() == 2, "{output}");
     database.execute("INSERT INTO account VALUES (99, 0)");
-    let running = Prepared::new(parse_config(&text)).start().await.unwrap();
-    eventually("both are applied", || database.processed() == 2).await;
+    let running = TestService::new(parse_config(&text)).start().await.unwrap();
+    eventually("both events are applied", || database.processed() == 2).await;
     running.drain().await;
     assert_eq!((database.balance(99), database.held().len()), (2, 0));
 }
 
-async fn a_storm_of_copies_costs_one_run_and_one_row(kind: Kind) {
+async fn many_copies_cost_one_applier_call_and_one_held_row(kind: Kind) {
     const COPIES: usize = 3_000;
     let database = Database::new(kind);
     let emulator = emulator(&["orders"]);
     let client = client(&emulator.endpoint());
-    let applier = Sometimes::default();
+    let applier = SwitchableApplier::default();
     applier.works.store(true, Ordering::SeqCst);
     let runs = applier.runs.clone();
-    let service = Prepared::new(config_of(&database, &emulator, ""));
-    let diary = Diary::default();
-    let service = service.applier("points.awarded", applier).observe(diary.observer());
+    let service = TestService::new(config_of(&database, &emulator, ""));
+    let recorder = Recorder::default();
+    let service = service.applier("points.awarded", applier).observe(recorder.observer());
     let running = service.start().await.unwrap();
     send_all(&client, "orders", &vec![points("evt-1", 1, 1); COPIES]).await;
     until_empty(&emulator, "orders").await;
     assert_eq!((runs.load(Ordering::SeqCst), database.processed()), (1, 1));
-    assert!(diary.count("duplicate") > 0, "those that had to wait in the table are one there");
+    assert!(recorder.count("duplicate") > 0, "some copies must be reported as duplicates");
     send_all(&client, "orders", &vec![points("evt-1", 1, 2); COPIES / 10]).await;
     until_empty(&emulator, "orders").await;
     running.drain().await;
@@ -274,7 +279,7 @@ async fn a_storm_of_copies_costs_one_run_and_one_row(kind: Kind) {
     assert!(database.number("SELECT copies FROM held_message") >= COPIES as i64 / 10);
 }
 
-/// An event's body with a few bytes deleted, doubled or replaced; often it is one still.
+/// An event body with a few bytes deleted, doubled or replaced. It is often still valid.
 fn hostile_body(random: &mut StdRng, number: usize) -> String {
     let mut body = points(&format!("evt-{}", number / 2), 1, 1);
     for _ in 0..random.random_range(0..3) {
@@ -308,87 +313,88 @@ async fn every_one_of_thousands_of_bodies_is_applied_or_held(kind: Kind) {
     let emulator = emulator(&["orders"]);
     let bodies: Vec<String> = (0..BODIES).map(|n| hostile_body(&mut random, n)).collect();
     send_all(&client(&emulator.endpoint()), "orders", &bodies).await;
-    let diary = Diary::default();
-    let service = Prepared::new(config_of(&database, &emulator, POINTS_APPLIER));
-    let running = service.observe(diary.observer()).start().await.unwrap();
+    let recorder = Recorder::default();
+    let service = TestService::new(config_of(&database, &emulator, POINTS_APPLIER));
+    let running = service.observe(recorder.observer()).start().await.unwrap();
     until_empty(&emulator, "orders").await;
     running.drain().await;
     let envelope = Envelope::default();
-    let applied = diary.entries().into_iter();
+    let applied = recorder.entries().into_iter();
     let applied: HashSet<String> =
         applied.filter_map(|entry| Some(entry.strip_prefix("applied ")?.to_owned())).collect();
     let held = "SELECT event_id AS value FROM held_message WHERE event_id IS NOT NULL";
     let held: HashSet<String> = database.texts(held).into_iter().collect();
     let events: Vec<_> = bodies.iter().filter_map(|body| envelope.read(body).ok()).collect();
     for event in &events {
-        let is_somewhere = applied.contains(&event.id) || held.contains(&event.id);
-        assert!(is_somewhere, "{:?} is lost", event.id);
+        let is_accounted_for = applied.contains(&event.id) || held.contains(&event.id);
+        assert!(is_accounted_for, "{:?} is lost", event.id);
     }
     let malformed = "SELECT coalesce(sum(copies), 0) FROM held_message WHERE reason = 'malformed'";
     assert_eq!(database.number(malformed) as usize, BODIES - events.len());
-    assert_eq!(diary.count("deleted"), BODIES);
+    assert_eq!(recorder.count("deleted"), BODIES);
     assert_eq!(database.processed(), applied.len() as i64);
     println!("{kind:?}: {} applied, {} held", applied.len(), held.len());
     assert!(applied.len() > BODIES / 10 && held.len() > BODIES / 100);
 }
 
-async fn an_event_that_a_wrong_statement_had_is_applied_again(kind: Kind) {
+async fn an_event_can_be_reapplied_after_its_statement_is_fixed(kind: Kind) {
     let database = Database::new(kind).with_accounts(1);
     let emulator = emulator(&["orders"]);
     let text = config_text(&database, &emulator.endpoint(), POINTS_APPLIER);
     let wrong = text.replace("+ :points", "- :points");
-    let running = Prepared::new(parse_config(&wrong)).start().await.unwrap();
+    let running = TestService::new(parse_config(&wrong)).start().await.unwrap();
     let client = client(&emulator.endpoint());
     client.send_message("orders", &points("a", 1, 5), 0).await.unwrap();
     until_empty(&emulator, "orders").await;
     running.drain().await;
     assert_eq!(database.balance(1), -5);
-    // The statement is mended, and what it did is taken back.
+    // Fix the statement and undo its effect.
     database.execute("UPDATE account SET balance = 0");
     let folder = database.folder.path();
     let (file, payload) = (folder.join("hapax.toml"), folder.join("payload.json"));
     std::fs::write(&file, text).unwrap();
     std::fs::write(&payload, r#"{"account_id":1,"points":5}"#).unwrap();
-    let again_for = |note: &str, event: &str, more: &[&str]| {
+    let reapply_with_note = |note: &str, event: &str, more: &[&str]| {
         let mut command = hapax();
         command.args(["apply-again", event, "--yes", "--note", note, "--config"]);
         run(command.arg(&file).args(more))
     };
-    let again = |event: &str, more: &[&str]| again_for("wrong sign", event, more);
+    let reapply = |event: &str, more: &[&str]| reapply_with_note("wrong sign", event, more);
     let payload = ["--payload", payload.to_str().unwrap()];
-    let (code, _, errors) = again("a", &[]);
+    let (code, _, errors) = reapply("a", &[]);
     assert!(code == 1 && errors.contains("its payload was not kept"), "{errors}");
-    let (code, _, errors) = again("b", &payload);
+    let (code, _, errors) = reapply("b", &payload);
     assert!(code == 1 && errors.contains("it was not applied before"), "{errors}");
     database.execute("UPDATE account SET id = 2");
-    let (code, _, errors) = again("a", &payload);
+    let (code, _, errors) = reapply("a", &payload);
     assert!(code == 1 && errors.contains("nothing was changed"), "{errors}");
     database.execute("UPDATE account SET id = 1");
-    let (code, output, errors) = again("a", &payload);
+    let (code, output, errors) = reapply("a", &payload);
     assert!(code == 0, "{output}{errors}");
     assert_eq!(database.balance(1), 5);
-    assert_eq!(database.processed(), 2, "the old claim stands");
-    // For the same reason it is done once, as when the answer was lost; another payload needs another reason.
-    let (code, output, _) = again("a", &payload);
+    assert_eq!(database.processed(), 2, "the original claim must remain");
+    // Repeating the command with the same note has no effect, so it is safe after a lost response.
+    // A different payload needs a different note.
+    let (code, output, _) = reapply("a", &payload);
     assert!(code == 0 && output.contains("was applied again before for this reason"), "{output}");
     std::fs::write(payload[1], r#"{"account_id":1,"points":1}"#).unwrap();
-    let (code, _, errors) = again("a", &payload);
+    let (code, _, errors) = reapply("a", &payload);
     assert!(code == 1 && errors.contains("perhaps another event's"), "{errors}");
     let differing = [payload[0], payload[1], "--differs"];
-    let (code, _, errors) = again("a", &differing);
+    let (code, _, errors) = reapply("a", &differing);
     assert!(code == 1 && errors.contains("give another reason"), "{errors}");
     std::fs::write(payload[1], points("a", 1, 1)).unwrap();
-    let (code, _, errors) = again_for("bonus", "a", &payload);
+    let (code, _, errors) = reapply_with_note("bonus", "a", &payload);
     assert!(code == 2 && errors.contains("whole event"), "{errors}");
     std::fs::write(payload[1], r#"{"account_id":1,"points":1}"#).unwrap();
-    assert_eq!(again_for("bonus", "a", &differing).0, 0);
+    assert_eq!(reapply_with_note("bonus", "a", &differing).0, 0);
     assert_eq!(database.balance(1), 6);
     let done = "SELECT count(*) FROM hapax_activity WHERE action = 'applied again'";
-    assert_eq!(database.number(done), 2, "what was refused is no deed");
+    assert_eq!(database.number(done), 2, "refused actions must not be in the audit log");
     let (_, output, _) = run(hapax().args(["inspect", "a", "--config"]).arg(&file));
     assert!(output.contains("wrong sign"), "{output}");
-    // A late copy is a duplicate as ever.
-    let running = Prepared::new(parse_config(&wrong)).start().await.unwrap();
+    // A late copy is still a duplicate.
+    let running = TestService::new(parse_config(&wrong)).start().await.unwrap();
     client.send_message("orders", &points("a", 1, 5), 0).await.unwrap();
     until_empty(&emulator, "orders").await;
     running.drain().await;

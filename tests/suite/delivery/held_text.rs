@@ -4,7 +4,7 @@ use hapax::store::{HeldFilter, decisions, held_causes, list_held};
 
 use crate::common::{
     Database, Kind, POINTS_APPLIER, Process, block_on, client, config_text, emulator, eventually,
-    hapax, points, run, send_all, until_tried,
+    hapax, points, run, send_all, until_attempted,
 };
 
 const CONSUMER: &str = "points-service";
@@ -34,7 +34,7 @@ async fn hold_and_retry(database: Database) -> Vec<String> {
     bodies.push("不是 JSON\0".to_owned());
     send_all(&client(&emulator.endpoint()), "orders", &bodies).await;
     let mut service = Process::start(command(&["run"]));
-    until_tried(&emulator, "orders", &database).await;
+    until_attempted(&emulator, "orders", &database).await;
     succeed(&["check"]);
     service.signal("-TERM");
     assert_eq!(service.ended().await, Some(0));

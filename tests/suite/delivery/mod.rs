@@ -1,8 +1,12 @@
 //! Every event is applied exactly once, or its message is held.
 
+mod durability;
+mod event_times;
 mod expiry;
+mod fixture;
 mod held;
 mod held_text;
-mod once;
+mod in_doubt;
+mod operators;
 mod pipeline;
 mod retention;

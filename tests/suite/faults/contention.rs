@@ -1,4 +1,4 @@
-//! Transactions that want the same rows: several processes, every event delivered more than once.
+//! Several processes contend for the same rows while events are delivered repeatedly.
 
 use std::collections::HashMap;
 
@@ -11,11 +11,11 @@ use rand::rngs::StdRng;
 use rand::seq::SliceRandom;
 
 crate::on_each_database!(
-    processes_that_want_the_same_rows_apply_each_event_once,
-    a_process_that_stands_still_is_not_waited_for,
+    contending_processes_apply_each_event_once,
+    a_stalled_process_does_not_block_others,
 );
 
-/// Of the rows that an event wants, only the first is in an order that all keep.
+/// Batches are sorted by the first row only, so the second update can deadlock.
 const TRANSFER: &str = r#"
     [[applier]]
     event_type = "points.awarded"
@@ -30,7 +30,7 @@ const EVENTS: usize = 3_000;
 /// 16 workers in two processes.
 const PROCESSES: usize = 2;
 
-/// Deadlocks that the server counted so far, over all its databases on MySQL.
+/// The server's deadlock count. On MySQL it covers all databases.
 fn deadlocks(database: &Database) -> i64 {
     match database.kind {
         Kind::Sqlite => 0,
@@ -56,40 +56,39 @@ fn deliveries(random: &mut StdRng) -> (Vec<String>, HashMap<i64, i64>) {
     (bodies, totals)
 }
 
-async fn processes_that_want_the_same_rows_apply_each_event_once(kind: Kind) {
-    {
-        let database = Database::new(kind).with_accounts(ACCOUNTS);
-        let emulator = emulator(&["orders"]);
-        let (bodies, totals) = deliveries(&mut random());
-        send_all(&client(&emulator.endpoint()), "orders", &bodies).await;
-        let file = database.folder.path().join("hapax.toml");
-        let text = config_text(&database, &emulator.endpoint(), TRANSFER);
-        std::fs::write(&file, text.replace("[database]", "[database]\npool_size = 9")).unwrap();
-        let before = deadlocks(&database);
-        let mut processes: Vec<Process> = (0..PROCESSES)
-            .map(|_| {
-                let mut command = hapax();
-                command.args(["run", "--config"]).arg(&file);
-                Process::start(command)
-            })
-            .collect();
-        until_settled(&emulator, "orders", &database).await;
-        for process in &mut processes {
-            process.signal("-TERM");
-            assert_eq!(process.ended().await, Some(0), "{}", process.output());
-        }
-        for (account, total) in &totals {
-            assert_eq!(database.balance(*account), *total, "account {account}");
-        }
-        assert_eq!(database.processed(), EVENTS as i64);
-        assert_eq!(database.held(), Vec::<String>::new());
-        let met = deadlocks(&database) - before;
-        println!("{kind:?}: {} deliveries, {met} deadlocks met, none surfaced", bodies.len());
+async fn contending_processes_apply_each_event_once(kind: Kind) {
+    let database = Database::new(kind).with_accounts(ACCOUNTS);
+    let emulator = emulator(&["orders"]);
+    let (bodies, totals) = deliveries(&mut random());
+    send_all(&client(&emulator.endpoint()), "orders", &bodies).await;
+    let file = database.folder.path().join("hapax.toml");
+    let text = config_text(&database, &emulator.endpoint(), TRANSFER);
+    std::fs::write(&file, text.replace("[database]", "[database]\npool_size = 9")).unwrap();
+    let before = deadlocks(&database);
+    let mut processes: Vec<Process> = (0..PROCESSES)
+        .map(|_| {
+            let mut command = hapax();
+            command.args(["run", "--config"]).arg(&file);
+            Process::start(command)
+        })
+        .collect();
+    until_settled(&emulator, "orders", &database).await;
+    for process in &mut processes {
+        process.signal("-TERM");
+        assert_eq!(process.ended().await, Some(0), "{}", process.output());
     }
+    for (account, total) in &totals {
+        assert_eq!(database.balance(*account), *total, "account {account}");
+    }
+    assert_eq!(database.processed(), EVENTS as i64);
+    assert_eq!(database.held(), Vec::<String>::new());
+    let count = deadlocks(&database) - before;
+    println!("{kind:?}: {} deliveries, {count} deadlocks retried", bodies.len());
 }
 
-/// It has claimed the event and changed the account, and never commits: a machine that was paused, or lost its network.
-async fn a_process_that_stands_still_is_not_waited_for(kind: Kind) {
+/// The first process claims the event and updates the account but never commits, as if its host
+/// were suspended or disconnected.
+async fn a_stalled_process_does_not_block_others(kind: Kind) {
     if kind == Kind::Sqlite {
         return;
     }

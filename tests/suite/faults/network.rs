@@ -1,34 +1,34 @@
-//! A network and a queue that misbehave.
+//! Network faults and error responses from the queue.
 
 use crate::common;
 use std::time::Duration;
 
 use crate::common::{
-    Database, Diary, Kind, POINTS_APPLIER, Prepared, Process, block_on, client, config_text,
+    Database, Kind, POINTS_APPLIER, Process, Recorder, TestService, block_on, client, config_text,
     emulator, eventually, hapax, left_in, parse_config, points, send_all, until_empty,
 };
 use hapax::RunningService;
 use hapax::emulator::{Emulator, Fault};
 
-struct Setting {
+struct Fixture {
     database: Database,
     emulator: Emulator,
     client: hapax::cmq::Client,
-    diary: Diary,
+    recorder: Recorder,
 }
 
-impl Setting {
+impl Fixture {
     fn new(visibility_seconds: u32) -> Self {
         let database = Database::new(Kind::Sqlite).with_accounts(1);
         let emulator = emulator(&[&format!("orders:visibility_timeout={visibility_seconds}")]);
         let client = client(&emulator.endpoint());
-        Self { database, emulator, client, diary: Diary::default() }
+        Self { database, emulator, client, recorder: Recorder::default() }
     }
 
     async fn start(&self) -> RunningService {
         let config =
             parse_config(&config_text(&self.database, &self.emulator.endpoint(), POINTS_APPLIER));
-        Prepared::new(config).observe(self.diary.observer()).start().await.unwrap()
+        TestService::new(config).observe(self.recorder.observer()).start().await.unwrap()
     }
 }
 
@@ -46,26 +46,26 @@ fn faults() -> Vec<Fault> {
     ]
 }
 
-/// With each fault in turn for the given action, 40 events are applied once.
+/// Injects each fault into `action` in turn and checks that 40 events are applied once.
 async fn survives(action: &str, faults: Vec<Fault>) {
-    let setting = Setting::new(2);
-    let running = setting.start().await;
+    let fixture = Fixture::new(2);
+    let running = fixture.start().await;
     let mut sent = 0;
     for fault in faults {
-        setting.emulator.inject(action, &fault, 3);
+        fixture.emulator.inject(action, &fault, 3);
         let bodies: Vec<String> =
             (sent..sent + 40).map(|n| points(&format!("evt-{n}"), 1, 1)).collect();
         sent += 40;
-        send_all(&setting.client, "orders", &bodies).await;
+        send_all(&fixture.client, "orders", &bodies).await;
         eventually(&format!("{action} survives {fault:?}"), || {
-            left_in(&setting.emulator, "orders") == 0
+            left_in(&fixture.emulator, "orders") == 0
         })
         .await;
-        setting.emulator.heal();
+        fixture.emulator.heal();
     }
     running.drain().await;
-    assert_eq!((setting.database.balance(1), setting.database.processed()), (sent, sent));
-    assert_eq!(setting.database.held(), Vec::<String>::new());
+    assert_eq!((fixture.database.balance(1), fixture.database.processed()), (sent, sent));
+    assert_eq!(fixture.database.held(), Vec::<String>::new());
 }
 
 #[test]
@@ -79,47 +79,48 @@ fn deletes_survive_every_fault() {
 }
 
 #[test]
-fn a_server_that_accepts_and_says_nothing_is_given_up_in_time() {
+fn a_poll_without_a_response_times_out() {
     block_on(survives("BatchReceiveMessage", vec![Fault::Silence]));
 }
 
-/// The first handle waits for a throttled delete until its message comes again; the newer one counts.
+/// Deletes are throttled until the message is redelivered with a new receipt handle.
 #[test]
 fn the_newest_handle_of_a_message_deletes_it() {
     block_on(async {
-        let setting = Setting::new(1);
-        setting.emulator.inject("BatchDeleteMessage", &Fault::Refuse(4420), 1_000);
-        let running = setting.start().await;
-        send_all(&setting.client, "orders", &[points("evt", 1, 5)]).await;
-        eventually("it came again", || setting.diary.count("duplicate evt") > 0).await;
-        assert_eq!(left_in(&setting.emulator, "orders"), 1, "it could not be deleted");
-        setting.emulator.heal();
-        until_empty(&setting.emulator, "orders").await;
-        eventually("it is told", || setting.diary.count("deleted") == 1).await;
+        let fixture = Fixture::new(1);
+        fixture.emulator.inject("BatchDeleteMessage", &Fault::Refuse(4420), 1_000);
+        let running = fixture.start().await;
+        send_all(&fixture.client, "orders", &[points("evt", 1, 5)]).await;
+        eventually("the message is redelivered", || fixture.recorder.count("duplicate evt") > 0)
+            .await;
+        assert_eq!(left_in(&fixture.emulator, "orders"), 1, "the delete must have failed");
+        fixture.emulator.heal();
+        until_empty(&fixture.emulator, "orders").await;
+        eventually("the observer is notified", || fixture.recorder.count("deleted") == 1).await;
         running.drain().await;
-        assert_eq!((setting.database.balance(1), setting.database.processed()), (5, 1));
-        assert_eq!(setting.diary.count("applied evt"), 1);
+        assert_eq!((fixture.database.balance(1), fixture.database.processed()), (5, 1));
+        assert_eq!(fixture.recorder.count("applied evt"), 1);
     });
 }
 
 #[test]
-fn a_queue_that_deletes_nothing_is_told() {
+fn failing_deletes_are_a_health_issue() {
     block_on(async {
-        let setting = Setting::new(30);
-        setting.emulator.inject("BatchDeleteMessage", &Fault::Refuse(4420), 1_000);
-        let running = setting.start().await;
-        send_all(&setting.client, "orders", &[points("evt", 1, 5)]).await;
+        let fixture = Fixture::new(30);
+        fixture.emulator.inject("BatchDeleteMessage", &Fault::Refuse(4420), 1_000);
+        let running = fixture.start().await;
+        send_all(&fixture.client, "orders", &[points("evt", 1, 5)]).await;
         let start = std::time::Instant::now();
-        let trouble = loop {
-            assert!(start.elapsed() < common::DEADLINE, "nothing is told");
+        let issue = loop {
+            assert!(start.elapsed() < common::DEADLINE, "no health issue was reported");
             match running.troubles().await.remove("queue/orders") {
-                Some(trouble) => break trouble,
+                Some(issue) => break issue,
                 None => tokio::time::sleep(Duration::from_millis(10)).await,
             }
         };
-        assert!(trouble.contains("BatchDeleteMessage") && trouble.contains("4420"), "{trouble}");
-        setting.emulator.heal();
-        until_empty(&setting.emulator, "orders").await;
+        assert!(issue.contains("BatchDeleteMessage") && issue.contains("4420"), "{issue}");
+        fixture.emulator.heal();
+        until_empty(&fixture.emulator, "orders").await;
         while !running.troubles().await.is_empty() {
             assert!(start.elapsed() < common::DEADLINE, "{:?}", running.troubles().await);
             tokio::time::sleep(Duration::from_millis(10)).await;
@@ -128,23 +129,23 @@ fn a_queue_that_deletes_nothing_is_told() {
     });
 }
 
-/// A lost answer to a delete makes the retry find dead handles: told once, nothing repeated.
+/// The delete succeeds but its response is lost, so the retry uses an invalid receipt handle.
 #[test]
-fn a_handle_that_is_dead_is_told_once() {
+fn an_invalid_receipt_handle_is_reported_once() {
     block_on(async {
-        let setting = Setting::new(30);
-        setting.emulator.inject("BatchDeleteMessage", &Fault::LoseAnswer, 1);
-        let running = setting.start().await;
-        send_all(&setting.client, "orders", &[points("evt", 1, 5)]).await;
-        eventually("it is given up", || setting.diary.count("not deleted") == 1).await;
+        let fixture = Fixture::new(30);
+        fixture.emulator.inject("BatchDeleteMessage", &Fault::LoseAnswer, 1);
+        let running = fixture.start().await;
+        send_all(&fixture.client, "orders", &[points("evt", 1, 5)]).await;
+        eventually("retries stop", || fixture.recorder.count("not deleted") == 1).await;
         running.drain().await;
-        assert_eq!(left_in(&setting.emulator, "orders"), 0);
-        assert_eq!(setting.database.balance(1), 5);
+        assert_eq!(left_in(&fixture.emulator, "orders"), 0);
+        assert_eq!(fixture.database.balance(1), 5);
     });
 }
 
 #[test]
-fn a_failing_endpoint_is_logged_once_and_found_again() {
+fn an_endpoint_outage_is_logged_once_and_polling_recovers() {
     block_on(async {
         let database = Database::new(Kind::Sqlite).with_accounts(1);
         let address = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
@@ -160,8 +161,8 @@ fn a_failing_endpoint_is_logged_once_and_found_again() {
         let admin = output.split("\"address\":\"").nth(1).unwrap().split('"').next().unwrap();
         let url = format!("http://{admin}/metrics");
         let failed_polls = async || {
-            let answer = reqwest::get(&url).await.unwrap().bytes().await.unwrap();
-            let text = String::from_utf8(answer.to_vec()).unwrap();
+            let response = reqwest::get(&url).await.unwrap().bytes().await.unwrap();
+            let text = String::from_utf8(response.to_vec()).unwrap();
             let line = text.lines().find(|line| line.starts_with("hapax_failed_polls_total"));
             line.map_or(0, |line| line.rsplit(' ').next().unwrap().parse::<u32>().unwrap())
         };
@@ -185,15 +186,14 @@ fn a_failing_endpoint_is_logged_once_and_found_again() {
     });
 }
 
-/// An idle queue costs one long poll at a time; a full one ramps up.
 #[test]
 fn an_idle_queue_costs_one_poll_at_a_time() {
     block_on(async {
-        let setting = Setting::new(30);
-        let running = setting.start().await;
-        eventually("it polls", || setting.diary.count("polled 0") >= 2).await;
-        let (before, start) = (setting.emulator.requests(), std::time::Instant::now());
-        eventually("it polls further", || setting.emulator.requests() >= before + 3).await;
+        let fixture = Fixture::new(30);
+        let running = fixture.start().await;
+        eventually("polling starts", || fixture.recorder.count("polled 0") >= 2).await;
+        let (before, start) = (fixture.emulator.requests(), std::time::Instant::now());
+        eventually("polling continues", || fixture.emulator.requests() >= before + 3).await;
         assert!(start.elapsed() > Duration::from_millis(1_900), "each poll waits for a second");
         running.drain().await;
     });

@@ -1,4 +1,4 @@
-//! The database goes away under load, and comes back.
+//! Database outages and restarts under load.
 
 use std::time::{Duration, Instant};
 
@@ -7,13 +7,12 @@ use crate::common::{
     emulator, eventually, hapax, points, send_all, until_empty, until_settled,
 };
 
-/// How long the database is away.
 const OUTAGE: Duration = Duration::from_secs(15);
-/// How much the service's memory may grow meanwhile.
+/// The memory growth allowed during the outage.
 const MAX_GROWTH_KIB: u64 = 16 << 10;
 
 #[test]
-fn an_outage_of_the_database_grows_no_memory_restarts_nothing_and_loses_nothing() {
+fn an_outage_causes_no_memory_growth_actor_restart_or_loss() {
     let server = PrivateServer::start_new(Kind::Postgres);
     block_on(async {
         let database = Database::on(&server).with_accounts(10);
@@ -38,18 +37,18 @@ fn an_outage_of_the_database_grows_no_memory_restarts_nothing_and_loses_nothing(
         send(2_000).await;
         let before = process.resident_kib();
         server.stop();
-        let (start, mut most) = (Instant::now(), 0);
+        let (start, mut peak) = (Instant::now(), 0);
         while start.elapsed() < OUTAGE {
             send(100).await;
-            most = most.max(process.resident_kib());
+            peak = peak.max(process.resident_kib());
             tokio::time::sleep(Duration::from_millis(500)).await;
         }
         process.until_says("the database cannot be used").await;
         server.start();
         let sent = send(100).await;
         until_settled(&emulator, "orders", &database).await;
-        println!("memory before {before} KiB, at most {most} KiB during {OUTAGE:?}");
-        assert!(most < before + MAX_GROWTH_KIB, "{before} KiB grew to {most} KiB");
+        println!("memory before {before} KiB, at most {peak} KiB during {OUTAGE:?}");
+        assert!(peak < before + MAX_GROWTH_KIB, "{before} KiB grew to {peak} KiB");
         let output = process.output();
         assert!(output.contains("the database can be used again"), "{output}");
         assert!(!output.contains("an actor ended"), "{output}");
@@ -61,10 +60,9 @@ fn an_outage_of_the_database_grows_no_memory_restarts_nothing_and_loses_nothing(
     });
 }
 
-/// How often the server is stopped and started under load.
 const RESTARTS: usize = 4;
 
-async fn restarts_under_load_change_no_total(kind: Kind) {
+async fn events_are_applied_once_across_restarts(kind: Kind) {
     let server = PrivateServer::start_new(kind);
     let database = Database::on(&server).with_accounts(10);
     let emulator = emulator(&["orders:visibility_timeout=20"]);
@@ -84,17 +82,17 @@ async fn restarts_under_load_change_no_total(kind: Kind) {
             sent += 160;
             send_all(&client, "orders", &bodies).await;
         }
-        // In the middle of the work: some of it is done, and some is not.
-        eventually("the work goes on", || database.processed() > before).await;
+        // Stop the server when only some of the events are applied.
+        eventually("more events are applied", || database.processed() > before).await;
         server.stop();
         server.start();
-        eventually("the server answers", || database.try_processed().is_some()).await;
+        eventually("the server responds", || database.try_processed().is_some()).await;
     }
     until_settled(&emulator, "orders", &database).await;
     let output = process.output();
     assert!(!output.contains("an actor ended"), "{output}");
     process.signal("-TERM");
-    assert_eq!(process.ended().await, Some(0), "the process is the one that was started");
+    assert_eq!(process.ended().await, Some(0), "the process must survive the restarts");
     let total = database.number("SELECT sum(balance) FROM account");
     println!("{kind:?}: {RESTARTS} restarts, {sent} events");
     assert_eq!((total, database.processed()), (sent, sent));
@@ -102,11 +100,11 @@ async fn restarts_under_load_change_no_total(kind: Kind) {
 }
 
 #[test]
-fn restarts_of_postgres_under_load_change_no_total() {
-    block_on(restarts_under_load_change_no_total(Kind::Postgres));
+fn events_are_applied_once_across_postgres_restarts() {
+    block_on(events_are_applied_once_across_restarts(Kind::Postgres));
 }
 
 #[test]
-fn restarts_of_mysql_under_load_change_no_total() {
-    block_on(restarts_under_load_change_no_total(Kind::Mysql));
+fn events_are_applied_once_across_mysql_restarts() {
+    block_on(events_are_applied_once_across_restarts(Kind::Mysql));
 }

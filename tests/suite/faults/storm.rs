@@ -1,6 +1,6 @@
-//! Everything at once: workers killed, answers lost, sessions ended, the server stopped; events sent more
-//! than once, some with another payload, some settled by a person; one worker behind a transaction pooler, one with an
-//! older configuration that calls a procedure. Then the books have to balance.
+//! Combines killed workers, lost responses, killed sessions and server crashes with duplicate,
+//! conflicting and discarded events. One worker runs behind a transaction pooler, and one has an
+//! older configuration that calls a procedure. At the end, every balance must be correct.
 
 use std::collections::HashMap;
 use std::path::{Path, PathBuf};
@@ -8,8 +8,8 @@ use std::time::{Duration, Instant};
 
 use crate::common::{
     DEADLINE, Database, Kind, Mood, PgBouncer, PrivateServer, Process, Receiver, client,
-    config_text, emulator, eventually, hapax, kill_one, left_in, random, run, send_all, store_with,
-    until_applied,
+    config_text, emulator, eventually, hapax, kill_random_session, left_in, random, run, send_all,
+    store_with, until_applied,
 };
 use hapax::emulator::{Emulator, Fault};
 use hapax::store::Store;
@@ -19,14 +19,14 @@ use rand::seq::{IndexedRandom, SliceRandom};
 
 crate::on_each_database!(nothing_is_lost_or_applied_twice_in_a_storm);
 
-/// Few accounts make many deadlocks, of which each costs PostgreSQL a second; a storm of a million
-/// messages needs more of them to come to an end.
+/// Few accounts cause many deadlocks, and each costs PostgreSQL a second. A run with a million
+/// messages needs more accounts to finish.
 fn accounts() -> i64 {
-    given("TEST_STORM_ACCOUNTS", 50) as i64
+    env_or("TEST_STORM_ACCOUNTS", 50) as i64
 }
 
-fn given(name: &str, otherwise: u64) -> u64 {
-    std::env::var(name).map_or(otherwise, |text| text.parse().unwrap())
+fn env_or(name: &str, default: u64) -> u64 {
+    std::env::var(name).map_or(default, |text| text.parse().unwrap())
 }
 
 /// Moves an amount from one account to another.
@@ -40,14 +40,14 @@ const TRANSFER: &str = r#"
         rows = 1
 "#;
 
-/// The next station of a transfer.
-const TELLING: &str = r#"
+/// Reports each transfer to the outbox target.
+const EMIT: &str = r#"
         [[applier.emit]]
         target = "payments"
         body = { account_id = ":to", points = ":amount" }
 "#;
 
-/// What an older configuration does not know: a type, and that claims of it are forgotten one day.
+/// An event type and retention policy that the older configuration lacks.
 const BONUS: &str = r#"
         [[applier]]
         event_type = "bonus"
@@ -60,10 +60,10 @@ const BONUS: &str = r#"
         producer_retries = "1 day"
 "#;
 
-/// The transfer as a procedure, where there are any, and the applier that calls it.
+/// Creates the transfer procedure and returns an applier that calls it. SQLite uses plain SQL.
 fn older_applier(database: &Database) -> String {
     match database.kind {
-        Kind::Sqlite => return format!("{TRANSFER}{TELLING}"),
+        Kind::Sqlite => return format!("{TRANSFER}{EMIT}"),
         Kind::Postgres => database.batch(
             "CREATE PROCEDURE transfer(a bigint, b bigint, n bigint) LANGUAGE plpgsql AS $$ BEGIN
                  UPDATE account SET balance = balance - n WHERE id = a;
@@ -82,7 +82,7 @@ fn older_applier(database: &Database) -> String {
         ),
     }
     let (begin, _) = TRANSFER.split_once("sql = ").unwrap();
-    format!("{begin}sql = \"CALL transfer(:from, :to, :amount)\"\n{TELLING}")
+    format!("{begin}sql = \"CALL transfer(:from, :to, :amount)\"\n{EMIT}")
 }
 
 /// A configuration for each worker.
@@ -98,7 +98,7 @@ fn configurations(
     );
     let text =
         |applier: &str| config_text(database, &emulator.endpoint(), &format!("{applier}{common}"));
-    let newer = text(&format!("{TRANSFER}{TELLING}{BONUS}"));
+    let newer = text(&format!("{TRANSFER}{EMIT}{BONUS}"));
     let pooled = match pooler {
         Some(pooler) => {
             let mut url: url::Url = database.url.parse().unwrap();
@@ -116,21 +116,21 @@ fn configurations(
     files.into_iter().map(write).collect()
 }
 
-/// What was sent, and what has to come of it.
+/// The events sent and their expected results.
 #[derive(Default)]
 struct Ledger {
     events: i64,
     messages: u64,
     conflicts: i64,
     /// The sum of all bonuses.
-    given: i64,
+    bonus_total: i64,
     balances: HashMap<i64, i64>,
-    /// What the next station has to have of each account.
-    told: HashMap<i64, i64>,
-    /// Reused ids are sent when the first payload is surely applied.
+    /// The expected balances at the outbox target.
+    emitted: HashMap<i64, i64>,
+    /// Conflicting bodies, sent only after the originals have been applied.
     reused: Vec<String>,
-    /// To an account that there is not: a person settles them.
-    strangers: Vec<String>,
+    /// Transfers to a missing account, which an operator discards.
+    orphans: Vec<String>,
 }
 
 fn body(id: i64, from: i64, to: i64, amount: i64) -> String {
@@ -148,7 +148,7 @@ fn bonus(id: i64, to: i64, amount: i64) -> String {
 
 impl Ledger {
     /// Bodies of new events, one to three copies of each.
-    fn more(&mut self, random: &mut StdRng, events: usize) -> Vec<String> {
+    fn generate(&mut self, random: &mut StdRng, events: usize) -> Vec<String> {
         let (mut bodies, accounts) = (Vec::new(), accounts());
         for _ in 0..events {
             let mut account = || random.random_range(1..=accounts);
@@ -157,13 +157,13 @@ impl Ledger {
             self.events += 1;
             match random.random_range(0..200) {
                 0 => {
-                    self.strangers.push(body(self.events, from, 0, amount));
+                    self.orphans.push(body(self.events, from, 0, amount));
                     bodies.push(body(self.events, from, 0, amount));
                     continue;
                 }
                 1..10 => {
                     *self.balances.entry(to).or_insert(0) += amount;
-                    self.given += amount;
+                    self.bonus_total += amount;
                     bodies.extend(vec![bonus(self.events, to, amount); 2]);
                     continue;
                 }
@@ -171,7 +171,7 @@ impl Ledger {
             }
             *self.balances.entry(from).or_insert(0) -= amount;
             *self.balances.entry(to).or_insert(0) += amount;
-            *self.told.entry(to).or_insert(0) += amount;
+            *self.emitted.entry(to).or_insert(0) += amount;
             let body_of = |amount| body(self.events, from, to, amount);
             bodies.extend(vec![body_of(amount); random.random_range(1..=3)]);
             if random.random_range(0..100) == 0 {
@@ -184,17 +184,17 @@ impl Ledger {
     }
 }
 
-/// What was done to the service.
+/// The number of faults injected, by kind.
 #[derive(Debug, Default)]
-struct Harm {
+struct Faults {
     kills: u64,
     network_faults: u64,
     sessions: u64,
     restarts: u64,
 }
 
-impl Harm {
-    fn inflict(
+impl Faults {
+    fn inject_one(
         &mut self,
         random: &mut StdRng,
         workers: &mut [Process],
@@ -220,7 +220,7 @@ impl Harm {
             }
             85..99 => {
                 if let Some(server) = server {
-                    self.sessions += u64::from(kill_one(killer, server.kind()));
+                    self.sessions += u64::from(kill_random_session(killer, server.kind()));
                 }
             }
             _ => {
@@ -235,7 +235,7 @@ impl Harm {
 }
 
 async fn nothing_is_lost_or_applied_twice_in_a_storm(kind: Kind) {
-    let (kills, messages) = (given("TEST_STORM_KILLS", 15), given("TEST_STORM_MESSAGES", 3_000));
+    let (kills, messages) = (env_or("TEST_STORM_KILLS", 15), env_or("TEST_STORM_MESSAGES", 3_000));
     let mut random = random();
     let server = (kind != Kind::Sqlite).then(|| PrivateServer::start_new(kind));
     let database = match &server {
@@ -256,52 +256,52 @@ async fn nothing_is_lost_or_applied_twice_in_a_storm(kind: Kind) {
     };
     let mut workers: Vec<Process> = (0..files.len()).map(&start).collect();
     let killer = store_with(&database.url, 1);
-    let (mut ledger, mut harm) = (Ledger::default(), Harm::default());
+    let (mut ledger, mut faults) = (Ledger::default(), Faults::default());
     let began = Instant::now();
-    while harm.kills < kills || ledger.messages < messages {
-        assert!(began.elapsed() < DEADLINE * 60, "{harm:?} of {kills} kills");
+    while faults.kills < kills || ledger.messages < messages {
+        assert!(began.elapsed() < DEADLINE * 60, "{faults:?} of {kills} kills");
         let share = (messages / kills.max(1)).clamp(100, 5_000) as usize;
         if left_in(&emulator, "orders") < 10 * share {
-            let bodies = ledger.more(&mut random, share / 2);
+            let bodies = ledger.generate(&mut random, share / 2);
             send_all(&client, "orders", &bodies).await;
         }
-        harm.inflict(&mut random, &mut workers, &start, &emulator, server.as_ref(), &killer);
+        faults.inject_one(&mut random, &mut workers, &start, &emulator, server.as_ref(), &killer);
         receiver
-            .set_mood(*[Mood::Willing, Mood::Willing, Mood::Moody].choose(&mut random).unwrap());
+            .set_mood(*[Mood::Accepts, Mood::Accepts, Mood::Flaky].choose(&mut random).unwrap());
         tokio::time::sleep(Duration::from_millis(random.random_range(50..400))).await;
     }
     emulator.heal();
-    receiver.set_mood(Mood::Willing);
-    // Whichever was killed last may not have come back: a start without a database ends.
+    receiver.set_mood(Mood::Accepts);
+    // Restart all workers, because one that started while the database was down may have exited.
     workers = (0..files.len()).map(&start).collect();
-    settle_by_hand(&database, &files[0], ledger.strangers.len()).await;
+    discard_orphans(&database, &files[0], ledger.orphans.len()).await;
     until_applied(&emulator, "orders", &database, &files[0]).await;
-    // What a person has settled stays so, also when the account is there and copies come.
+    // Copies of discarded events must not be applied, even after the account is created.
     database.execute("INSERT INTO account VALUES (0, 0)");
-    send_all(&client, "orders", &ledger.strangers).await;
+    send_all(&client, "orders", &ledger.orphans).await;
     ledger.conflicts = ledger.reused.len() as i64;
     let reused = std::mem::take(&mut ledger.reused);
     send_all(&client, "orders", &reused).await;
     until_applied(&emulator, "orders", &database, &files[0]).await;
     let unsent = || database.number("SELECT count(*) FROM outbox_message");
-    eventually("all is sent", || unsent() == 0).await;
+    eventually("the outbox is empty", || unsent() == 0).await;
     drop(workers);
     println!(
-        "{kind:?}: {} events, {} messages, {harm:?}, {} ids reused, in {:.0} s",
+        "{kind:?}: {} events, {} messages, {faults:?}, {} ids reused, in {:.0} s",
         ledger.events,
         ledger.messages + reused.len() as u64,
         ledger.conflicts,
         began.elapsed().as_secs_f32()
     );
-    balance(&database, &ledger);
+    assert_balanced(&database, &ledger);
     for account in 1..=accounts() {
-        let told = ledger.told.get(&account).copied().unwrap_or(0);
-        assert_eq!(receiver.balance(account), told, "what the next station has of {account}");
+        let emitted = ledger.emitted.get(&account).copied().unwrap_or(0);
+        assert_eq!(receiver.balance(account), emitted, "account {account} at the target");
     }
 }
 
-/// A person finds the events without an account, and has done by hand what they wanted.
-async fn settle_by_hand(database: &Database, file: &Path, strangers: usize) {
+/// Discards the transfers to the missing account, as an operator would.
+async fn discard_orphans(database: &Database, file: &Path, orphans: usize) {
     let body = match database.kind {
         Kind::Sqlite => "CAST(body AS TEXT)",
         Kind::Postgres => "convert_from(body, 'UTF8')",
@@ -309,13 +309,13 @@ async fn settle_by_hand(database: &Database, file: &Path, strangers: usize) {
     };
     let sql = format!("SELECT id AS value FROM held_message WHERE {body} LIKE '%\"to\":0,%'");
     let (start, mut settled) = (Instant::now(), 0);
-    while settled < strangers {
-        assert!(start.elapsed() < DEADLINE * 10, "{settled} of {strangers} are settled");
+    while settled < orphans {
+        assert!(start.elapsed() < DEADLINE * 10, "{settled} of {orphans} are settled");
         let ids = database.texts(&sql);
         if !ids.is_empty() {
             let mut command = hapax();
             command.args(["held", "discard", "--yes", "--note", "paid by hand", "--config"]);
-            // A copy may be held once more after its event was settled.
+            // A copy may be held again after its event was discarded.
             let (_, output, _) = run(command.arg(file).args(&ids));
             settled += output.lines().filter(|line| line.contains("discarded; no copy")).count();
         }
@@ -336,21 +336,21 @@ fn balances(database: &Database) -> HashMap<i64, i64> {
     rows.iter().map(pair).collect()
 }
 
-fn balance(database: &Database, ledger: &Ledger) {
+fn assert_balanced(database: &Database, ledger: &Ledger) {
     let mut violations = Vec::new();
     let found = balances(database);
     for account in 1..=accounts() {
-        let is = found.get(&account).copied();
-        let should = ledger.balances.get(&account).copied().unwrap_or(0);
-        if is != Some(should) {
-            violations.push(format!("account {account}: {is:?} instead of {should}"));
+        let actual = found.get(&account).copied();
+        let expected = ledger.balances.get(&account).copied().unwrap_or(0);
+        if actual != Some(expected) {
+            violations.push(format!("account {account}: {actual:?} instead of {expected}"));
         }
     }
     let held = database.held();
-    let why =
+    let details =
         "SELECT concat_ws(' ', event_id, event_type, reason, detail, tries, failing_since) AS value
                FROM held_message WHERE reason <> 'conflict'";
-    println!("{:#?}", database.texts(why));
+    println!("{:#?}", database.texts(details));
     if database.processed() != ledger.events {
         violations.push(format!("{} claims of {}", database.processed(), ledger.events));
     }
@@ -358,6 +358,6 @@ fn balance(database: &Database, ledger: &Ledger) {
         violations.push(format!("held: {held:?} instead of {} conflicts", ledger.conflicts));
     }
     assert_eq!(violations, Vec::<String>::new());
-    assert_eq!(database.number("SELECT sum(balance) FROM account"), ledger.given);
-    assert_eq!(database.balance(0), 0, "what a person settled is not applied");
+    assert_eq!(database.number("SELECT sum(balance) FROM account"), ledger.bonus_total);
+    assert_eq!(database.balance(0), 0, "discarded events must not be applied");
 }

@@ -1,4 +1,4 @@
-//! Services within programs of other kinds.
+//! The service embedded in other programs.
 
 use std::net::TcpStream;
 use std::time::{Duration, Instant};
@@ -10,13 +10,13 @@ use hapax::{Error, Event, Service, ServiceError};
 use tokio::net::TcpListener;
 use tokio::sync::oneshot;
 
+use super::examples::within_axum::serve;
 use crate::common::{
     DEADLINE, Database, Kind, POINTS_APPLIER, block_on, client, config_text, emulator, eventually,
     parse_config, points, send_all,
 };
-use super::examples::within_axum::serve;
 
-crate::on_each_database!(the_programs_migrations_are_apart_from_those_of_hapax);
+crate::on_each_database!(user_migrations_have_a_separate_history);
 
 fn config(database: &Database, endpoint: &str, more: &str) -> Config {
     parse_config(&config_text(database, endpoint, more))
@@ -29,19 +29,19 @@ fn a_web_service_on_plain_tokio_applies_events() {
         let emulator = emulator(&["orders"]);
         let config = config(&database, &emulator.endpoint(), "");
         let (stop, stopped) = oneshot::channel();
-        let (told, address) = oneshot::channel();
+        let (address_tx, address) = oneshot::channel();
         let program = std::thread::spawn(move || {
             let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
             runtime.unwrap().block_on(async {
                 let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-                told.send(listener.local_addr().unwrap()).unwrap();
+                address_tx.send(listener.local_addr().unwrap()).unwrap();
                 serve(config, listener, async { drop(stopped.await) }).await.unwrap();
             });
         });
         let url = format!("http://{}/readyz", address.await.unwrap());
         let start = Instant::now();
         while reqwest::get(&url).await.unwrap().status() != 200 {
-            assert!(start.elapsed() < DEADLINE, "it is never ready");
+            assert!(start.elapsed() < DEADLINE, "the service never became ready");
         }
         send_all(&client(&emulator.endpoint()), "orders", &[points("evt-1", 1, 5)]).await;
         eventually("the event is applied", || database.balance(1) == 5).await;
@@ -51,7 +51,7 @@ fn a_web_service_on_plain_tokio_applies_events() {
 }
 
 #[test]
-fn without_a_runtime_two_services_run_beside_each_other() {
+fn two_services_run_concurrently_without_a_caller_runtime() {
     block_on(async {
         let emulator = emulator(&["orders", "refunds"]);
         let [one, other] = [(); 2].map(|()| Database::new(Kind::Sqlite).with_accounts(1));
@@ -67,14 +67,15 @@ fn without_a_runtime_two_services_run_beside_each_other() {
         let client = client(&emulator.endpoint());
         send_all(&client, "orders", &[points("evt-1", 1, 5)]).await;
         send_all(&client, "refunds", &[points("evt-1", 1, -5)]).await;
-        eventually("both are applied", || (one.balance(1), other.balance(1)) == (5, -5)).await;
+        eventually("both events are applied", || (one.balance(1), other.balance(1)) == (5, -5))
+            .await;
         drop(stop);
         tokio::task::spawn_blocking(|| program.join().unwrap()).await.unwrap();
     });
 }
 
 #[test]
-fn a_service_tells_what_it_waits_for_and_ends_when_it_is_dropped() {
+fn a_service_reports_health_issues_and_stops_on_drop() {
     block_on(async {
         let emulator = emulator(&["orders"]);
         let mut database = Database::new(Kind::Sqlite).with_accounts(1);
@@ -85,7 +86,7 @@ fn a_service_tells_what_it_waits_for_and_ends_when_it_is_dropped() {
         let address = running.admin_address().unwrap();
         assert!(TcpStream::connect(address).is_ok());
         drop(running);
-        eventually("it has ended", || TcpStream::connect(address).is_err()).await;
+        eventually("the service stops", || TcpStream::connect(address).is_err()).await;
 
         database.url = "postgres://nobody@127.0.0.1:1/none".to_owned();
         let running = Service::new().start(config(&database, &emulator.endpoint(), POINTS_APPLIER));
@@ -101,7 +102,7 @@ fn a_service_tells_what_it_waits_for_and_ends_when_it_is_dropped() {
 }
 
 #[test]
-fn an_applier_for_another_database_is_told_at_the_start() {
+fn an_applier_for_another_backend_fails_startup() {
     #[derive(serde::Deserialize)]
     struct Nothing {}
 
@@ -123,27 +124,31 @@ const MIGRATIONS: EmbeddedMigrations = embed_migrations!("tests/data/migrations"
 const REBUILD: EmbeddedMigrations = embed_migrations!("tests/data/sqlite");
 const ORPHANS: EmbeddedMigrations = embed_migrations!("tests/data/orphans");
 
-/// A table that is built anew takes no others with it, and rows that it leaves alone are noticed.
+/// Rebuilding a table must not cascade deletes, and a migration that orphans rows must fail.
 #[test]
-fn a_migration_on_sqlite_deletes_what_it_says_and_no_more() {
+fn sqlite_migrations_preserve_referencing_rows() {
     crate::common::block_on(async {
         let database = Database::new(Kind::Sqlite).with_accounts(1);
         let start = async |migrations| {
             let config = config(&database, "http://127.0.0.1:1", POINTS_APPLIER);
             let running = Service::new().migrations(migrations).start(config).unwrap();
-            let begun = running.ready().await.map_err(|error| error.to_string());
+            let started = running.ready().await.map_err(|error| error.to_string());
             running.drain().await;
-            begun
+            started
         };
         start(REBUILD).await.unwrap();
         assert_eq!(database.number("SELECT count(*) FROM booking"), 1);
         let error = start(ORPHANS).await.unwrap_err();
         assert!(error.contains("rows that refer to others which are gone"), "{error}");
-        assert_eq!(database.number("SELECT count(*) FROM customer"), 1, "it was rolled back");
+        assert_eq!(
+            database.number("SELECT count(*) FROM customer"),
+            1,
+            "the migration must roll back"
+        );
     });
 }
 
-async fn the_programs_migrations_are_apart_from_those_of_hapax(kind: Kind) {
+async fn user_migrations_have_a_separate_history(kind: Kind) {
     let database = Database::new(kind).with_accounts(1);
     let emulator = emulator(&["orders"]);
     for _ in 0..2 {

@@ -1,6 +1,6 @@
-//! The examples, with the tests that they bring.
+//! Runs the tests contained in `examples/`.
 
-#![allow(dead_code, reason = "nobody calls their `main`")]
+#![allow(dead_code, reason = "the examples' `main` functions are not called")]
 
 #[path = "../../../examples/inventory.rs"]
 mod inventory;

@@ -1,4 +1,4 @@
-//! `hapax::test`: each kind of applier that is wrong is found out, and the report says what is wrong with it.
+//! `hapax::test` detects each kind of faulty applier and explains the fault.
 
 use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -13,10 +13,10 @@ use hapax::{Applier, Error, Event, Service, Tx};
 use crate::common::{Database, Kind, points, store_at};
 
 crate::on_each_database!(
-    what_was_delivered_can_be_looked_at,
-    an_applier_that_does_as_it_should_passes,
-    each_wrong_applier_is_found_out,
-    the_databases_own_connection_has_upserts,
+    delivery_returns_verdicts_and_the_tables_can_be_queried,
+    a_correct_applier_passes,
+    each_faulty_applier_is_detected,
+    backend_specific_connections_support_upserts,
 );
 
 diesel::table! {
@@ -47,7 +47,7 @@ fn service(apply: fn(&mut Tx, &Event<Points>) -> Result<(), Error>) -> Service {
     Service::new().on("points.awarded", apply)
 }
 
-/// Accounts 1 and 2, and a table that numbers its rows and says when they came.
+/// Accounts 1 and 2, and a table with a generated ID and a timestamp.
 fn schema(kind: Kind) -> String {
     let id = match kind {
         Kind::Sqlite => "INTEGER PRIMARY KEY",
@@ -65,14 +65,14 @@ fn events() -> [String; 3] {
     [points("evt-1", 1, 10), points("evt-2", 2, 1), points("evt-3", 1, 5)]
 }
 
-/// The user's own database, beside which the tests' are made.
+/// The user's database. The test kit creates its scratch databases on the same server.
 fn home(kind: Kind) -> (Database, Home) {
     let database = Database::new(kind);
     let home = on(&database.url);
     (database, home)
 }
 
-async fn what_was_delivered_can_be_looked_at(kind: Kind) {
+async fn delivery_returns_verdicts_and_the_tables_can_be_queried(kind: Kind) {
     let (_database, home) = home(kind);
     let world = home.world(service(award), &schema(kind));
     let [first, second, third] = events();
@@ -88,7 +88,7 @@ async fn what_was_delivered_can_be_looked_at(kind: Kind) {
     assert_eq!(world.query(|db| balances.load::<i64>(db)), [15, 1]);
 }
 
-async fn an_applier_that_does_as_it_should_passes(kind: Kind) {
+async fn a_correct_applier_passes(kind: Kind) {
     fn enter(tx: &mut Tx, event: &Event<Points>) -> Result<(), Error> {
         let insert = format!("INSERT INTO entry (points) VALUES ({})", event.points);
         diesel::sql_query(insert).execute(tx)?;
@@ -119,33 +119,33 @@ async fn an_applier_that_does_as_it_should_passes(kind: Kind) {
 /// The first difference, as `exactly_once` prints it.
 fn report(home: &Home, kind: Kind, service: impl Fn() -> Service) -> String {
     let drill = AssertUnwindSafe(|| home.exactly_once(service, &schema(kind), events()));
-    let panic = catch_unwind(drill).expect_err("it is found out");
+    let panic = catch_unwind(drill).expect_err("the fault must be detected");
     let report = *panic.downcast::<String>().unwrap();
     println!("{report}\n");
     report
 }
 
-async fn each_wrong_applier_is_found_out(kind: Kind) {
+async fn each_faulty_applier_is_detected(kind: Kind) {
     let (database, home) = home(kind);
-    let is_told = |service: fn() -> Service, parts: &[&str]| {
+    let assert_reports = |service: fn() -> Service, parts: &[&str]| {
         let report = report(&home, kind, service);
         parts
             .iter()
             .for_each(|part| assert!(report.contains(part), "{report}\n\nshould say {part:?}"));
     };
-    is_told(
-        || Service::new().applier("points.awarded", Remembers(AtomicI64::new(0))),
+    assert_reports(
+        || Service::new().applier("points.awarded", StatefulApplier(AtomicI64::new(0))),
         &[
             "applied after they were rolled back twice",
             "table account\n  - id 1, balance 16\n",
             "keeps something between events",
         ],
     );
-    is_told(
-        || Service::new().applier("points.awarded", OnceARow),
+    assert_reports(
+        || Service::new().applier("points.awarded", LossyBatchApplier),
         &["all in one transaction", "- id 1, balance 15\n  + id 1, balance 10\n", "`apply_batch`"],
     );
-    is_told(
+    assert_reports(
         || {
             service(|tx, event| {
                 _ = add(tx, event.account_id, event.points);
@@ -154,7 +154,7 @@ async fn each_wrong_applier_is_found_out(kind: Kind) {
         },
         &["\"evt-1\" succeeded though its tables were gone", "swallows the database's errors"],
     );
-    is_told(
+    assert_reports(
         || {
             service(|tx, event| {
                 add(tx, event.account_id, event.points)?;
@@ -163,7 +163,7 @@ async fn each_wrong_applier_is_found_out(kind: Kind) {
         },
         &["\"evt-1\" is not applied", "the transaction ended before hapax could commit it"],
     );
-    is_told(
+    assert_reports(
         || {
             service(|tx, event| {
                 <Tx as Connection>::TransactionManager::begin_transaction(tx)?;
@@ -194,7 +194,7 @@ async fn each_wrong_applier_is_found_out(kind: Kind) {
     }
 }
 
-/// The schema or database in which a transaction is.
+/// The transaction's current schema (PostgreSQL) or database (MySQL).
 fn place(tx: &mut Tx) -> QueryResult<String> {
     #[derive(QueryableByName)]
     struct Row {
@@ -208,10 +208,10 @@ fn place(tx: &mut Tx) -> QueryResult<String> {
     diesel::sql_query(sql).get_result::<Row>(tx).map(|row| row.place)
 }
 
-/// Sums points up in memory.
-struct Remembers(AtomicI64);
+/// Deliberately faulty: keeps a running total in memory.
+struct StatefulApplier(AtomicI64);
 
-impl Applier for Remembers {
+impl Applier for StatefulApplier {
     type Payload = Points;
 
     fn apply(&self, tx: &mut Tx, event: &Event<Points>) -> Result<(), Error> {
@@ -222,10 +222,10 @@ impl Applier for Remembers {
     }
 }
 
-/// Forgets that two events of a batch can be for one row.
-struct OnceARow;
+/// Deliberately faulty: applies only one event per account in a batch.
+struct LossyBatchApplier;
 
-impl Applier for OnceARow {
+impl Applier for LossyBatchApplier {
     type Payload = Points;
 
     fn apply(&self, tx: &mut Tx, event: &Event<Points>) -> Result<(), Error> {
@@ -241,8 +241,8 @@ impl Applier for OnceARow {
     }
 }
 
-/// Upserts, and RETURNING where there is one: `Tx` has neither.
-async fn the_databases_own_connection_has_upserts(kind: Kind) {
+/// `Tx` supports neither upserts nor RETURNING.
+async fn backend_specific_connections_support_upserts(kind: Kind) {
     macro_rules! upsert {
         ($event:ident, $conflict:expr) => {
             diesel::insert_into(account::table)

@@ -1,5 +1,5 @@
-//! What reads foreign bytes, on inputs that are made at random of those in `fuzz/corpus`. `scripts/fuzz` does it for longer, and
-//! guided by coverage.
+//! Runs the fuzz targets on random mutations of `fuzz/corpus`. For longer, coverage-guided runs,
+//! use `scripts/fuzz`.
 
 use std::path::Path;
 
@@ -12,8 +12,8 @@ mod targets;
 
 const INPUTS: usize = 20_000;
 
-/// An input with some bytes changed, taken away or repeated, or with a part of another one in it.
-fn vary(random: &mut StdRng, corpus: &[Vec<u8>]) -> Vec<u8> {
+/// Picks an input and changes, deletes, repeats or splices some of its bytes.
+fn mutate(random: &mut StdRng, corpus: &[Vec<u8>]) -> Vec<u8> {
     let mut input = corpus[random.random_range(0..corpus.len())].clone();
     for _ in 0..random.random_range(1..=4) {
         let from = random.random_range(0..=input.len());
@@ -32,7 +32,7 @@ fn vary(random: &mut StdRng, corpus: &[Vec<u8>]) -> Vec<u8> {
 }
 
 #[test]
-fn whatever_bytes_come_what_reads_them_keeps_its_promises() {
+fn parsers_keep_their_invariants_on_mutated_input() {
     let mut random = random();
     for (name, target) in targets::TARGETS {
         let folder = Path::new("fuzz/corpus").join(name);
@@ -43,7 +43,7 @@ fn whatever_bytes_come_what_reads_them_keeps_its_promises() {
             files.into_iter().map(|file| std::fs::read(file).unwrap()).collect();
         corpus.iter().for_each(|input| target(input));
         for _ in 0..INPUTS {
-            let input = vary(&mut random, &corpus);
+            let input = mutate(&mut random, &corpus);
             let tried = std::panic::catch_unwind(|| target(&input));
             assert!(tried.is_ok(), "{name}: {:?}", String::from_utf8_lossy(&input));
         }

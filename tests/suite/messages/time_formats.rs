@@ -39,7 +39,7 @@ fn unambiguous_spellings_need_no_format() {
 }
 
 #[test]
-fn doubtful_values_are_errors() {
+fn ambiguous_or_invalid_values_are_errors() {
     for number in ["0", "-1772321400", "20513", "260301073000", "20261301073000", "1e99", "1e-99"] {
         assert_eq!(millis(number, TimeFormat::Auto), Err(TimeError::AmbiguousNumber), "{number}");
     }

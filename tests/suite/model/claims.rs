@@ -1,26 +1,25 @@
-//! A model of claiming and holding, explored completely: a queue with visibility time-outs and handles, the
-//! table of held messages, consumers that may crash at any step, an applier that fails, commits of unknown
-//! outcome, lost deletes, a producer that sends an event twice and once with another payload, and a purge.
-//! What is broken on purpose is found out.
+//! Explores every state of a model of claiming and holding. The model has visibility timeouts,
+//! receipt handles, held messages, crashes at any step, applier failures, in-doubt commits, lost
+//! deletes, a duplicate, a conflict and a purge. Each deliberately broken variant must fail.
 
 use stateright::{Checker, HasDiscoveries, Model, Property};
 
-/// What is done as hapax does it, or wrongly in one way.
+/// The real protocol, or the protocol with one deliberate bug.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Variant {
-    AsBuilt,
-    /// The message is deleted when its event is applied, not when it is committed.
+    Correct,
+    /// The message is deleted before its event is committed.
     DeleteBeforeCommit,
-    /// The claim is committed by itself, before the effect.
+    /// The claim is committed separately, before the effect.
     ClaimOutsideTransaction,
-    /// Claims go without a horizon.
+    /// Claims are purged without advancing the horizon.
     PurgeWithoutHorizon,
-    /// The horizon is looked at before the claim.
+    /// The horizon is checked before the claim is inserted.
     HorizonBeforeClaim,
-    /// Who has a message's handle takes himself for the only one, and claims nothing.
+    /// A consumer treats its receipt handle as exclusive and inserts no claim.
     TrustedHandle,
-    /// A held message leaves the table when it is taken, not when its event is committed.
-    TakenOutOfTable,
+    /// A held row is deleted when it is leased, before its event is committed.
+    DeleteOnLease,
 }
 
 type Payload = char;
@@ -35,84 +34,84 @@ enum Message {
     Deleted,
 }
 
-/// What the table has of a message.
+/// The state of a message in the `held_message` table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 enum Row {
     None,
-    /// To be tried again.
+    /// Due for a retry.
     Due,
-    /// Somebody tries it, for a while.
-    Taken,
-    ForPerson,
+    Leased,
+    DeadLetter,
 }
 
-/// How far a consumer is with a message.
+/// A consumer's next step for its message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 enum Step {
     Claim,
-    /// The claim was fresh, its transaction is open.
+    /// The claim is new and its transaction is open.
     CheckHorizon,
     Apply,
     Commit,
     /// The applier failed.
-    Park,
-    /// Only a person can help.
-    Hold,
+    HoldForRetry,
+    /// The message needs operator action.
+    HoldForOperator,
     Delete,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-struct Work {
+struct Attempt {
     message: usize,
     step: Step,
-    is_from_table: bool,
-    /// Whether its handle is the message's newest, so that it can delete it.
+    is_held_retry: bool,
+    /// Whether the consumer has the newest receipt handle, which is needed to delete the message.
     has_handle: bool,
 }
 
-/// What goes wrong, each once at most: so every run ends.
+/// Each fault occurs at most once per run, so that every run terminates.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Trouble {
+enum Fault {
     Crash,
-    TimeOut,
-    UnknownCommit,
+    Timeout,
+    InDoubtCommit,
     LostDelete,
     Failure,
 }
 
-/// The troubles that a run has had, as bits.
+/// A bit set of the faults that have occurred.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
-struct Troubles(u8);
+struct Faults(u8);
 
-impl Troubles {
-    fn have(self, trouble: Trouble) -> bool {
-        self.0 & (1 << trouble as u8) != 0
+impl Faults {
+    fn contains(self, fault: Fault) -> bool {
+        self.0 & (1 << fault as u8) != 0
     }
 
-    fn come(&mut self, trouble: Trouble) {
-        self.0 |= 1 << trouble as u8;
+    fn insert(&mut self, fault: Fault) {
+        self.0 |= 1 << fault as u8;
     }
 }
 
-/// How many of the troubles a run has at most. `TEST_TROUBLES=5` explores all that can happen, in minutes.
-fn most_troubles() -> u32 {
-    std::env::var("TEST_TROUBLES").map_or(2, |count| count.parse().expect("a number of troubles"))
+/// The maximum number of faults per run. `TEST_TROUBLES=5` allows all of them and takes minutes.
+fn max_faults() -> u32 {
+    std::env::var("TEST_TROUBLES")
+        .map_or(2, |count| count.parse().expect("TEST_TROUBLES must be a number"))
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct State {
     messages: [Message; MESSAGES.len()],
-    consumers: [Option<Work>; 2],
+    consumers: [Option<Attempt>; 2],
     /// The committed claim.
     claim: Option<Payload>,
-    /// Who has an uncommitted claim; others wait.
+    /// The consumer with an uncommitted claim, which blocks the others.
     claimant: Option<usize>,
     /// Payloads of committed effects.
     effects: Vec<Payload>,
     rows: [Row; MESSAGES.len()],
     has_horizon: bool,
     has_purged: bool,
-    troubles: Troubles,
+    faults: Faults,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -120,33 +119,33 @@ enum Action {
     Send(usize),
     Receive(usize, usize),
     Proceed(usize),
-    CommitOfUnknownOutcome(usize, bool),
+    CommitInDoubt(usize, bool),
     LoseDelete(usize),
     Fail(usize),
-    Take(usize, usize),
+    Lease(usize, usize),
     EndLease(usize),
     Crash(usize),
-    TimeOut(usize),
+    Timeout(usize),
     AdvanceHorizon,
     Purge,
 }
 
 struct Protocol {
     variant: Variant,
-    most_troubles: u32,
+    max_faults: u32,
 }
 
 impl Protocol {
     fn new(variant: Variant) -> Self {
-        Self { variant, most_troubles: most_troubles() }
+        Self { variant, max_faults: max_faults() }
     }
 
     fn is(&self, variant: Variant) -> bool {
         self.variant == variant
     }
 
-    fn may_come(&self, trouble: Trouble, state: &State) -> bool {
-        !state.troubles.have(trouble) && state.troubles.0.count_ones() < self.most_troubles
+    fn may_occur(&self, fault: Fault, state: &State) -> bool {
+        !state.faults.contains(fault) && state.faults.0.count_ones() < self.max_faults
     }
 
     fn first_step(&self) -> Step {
@@ -157,20 +156,21 @@ impl Protocol {
         }
     }
 
-    /// Whether the consumer can take its next step: an uncommitted claim of another's is waited for.
+    /// A consumer cannot claim while another consumer's claim is uncommitted.
     fn can_proceed(&self, state: &State, consumer: usize) -> bool {
-        state.consumers[consumer].is_some_and(|work| {
-            work.step != Step::Claim || state.claimant.is_none_or(|other| other == consumer)
+        state.consumers[consumer].is_some_and(|attempt| {
+            attempt.step != Step::Claim || state.claimant.is_none_or(|other| other == consumer)
         })
     }
 
     fn proceed(&self, state: &mut State, consumer: usize) {
-        let mut work = state.consumers[consumer].unwrap();
-        let payload = MESSAGES[work.message];
-        match work.step {
+        let mut attempt = state.consumers[consumer].unwrap();
+        let payload = MESSAGES[attempt.message];
+        match attempt.step {
             Step::Claim => match state.claim {
                 Some(applied) => {
-                    work.step = if applied == payload { Step::Delete } else { Step::Hold };
+                    attempt.step =
+                        if applied == payload { Step::Delete } else { Step::HoldForOperator };
                 }
                 None => {
                     if self.is(Variant::ClaimOutsideTransaction) {
@@ -179,44 +179,45 @@ impl Protocol {
                         state.claimant = Some(consumer);
                     }
                     let checked = self.is(Variant::HorizonBeforeClaim);
-                    work.step = if checked { Step::Apply } else { Step::CheckHorizon };
+                    attempt.step = if checked { Step::Apply } else { Step::CheckHorizon };
                 }
             },
             Step::CheckHorizon if state.has_horizon => {
                 roll_back(state, consumer);
-                work.step = Step::Hold;
+                attempt.step = Step::HoldForOperator;
             }
             Step::CheckHorizon => {
                 let claims_next = self.is(Variant::HorizonBeforeClaim);
-                work.step = if claims_next { Step::Claim } else { Step::Apply };
+                attempt.step = if claims_next { Step::Claim } else { Step::Apply };
             }
             Step::Apply => {
                 if self.is(Variant::DeleteBeforeCommit) {
-                    delete(state, work);
+                    delete(state, attempt);
                 }
-                work.step = Step::Commit;
+                attempt.step = Step::Commit;
             }
             Step::Commit => {
                 commit(state, consumer, payload);
-                work.step = Step::Delete;
+                attempt.step = Step::Delete;
             }
-            Step::Park | Step::Hold => {
-                let is_for_person =
-                    work.step == Step::Hold || state.rows[work.message] == Row::ForPerson;
-                state.rows[work.message] = if is_for_person { Row::ForPerson } else { Row::Due };
-                work.step = Step::Delete;
-                if work.is_from_table {
+            Step::HoldForRetry | Step::HoldForOperator => {
+                let is_dead_letter = attempt.step == Step::HoldForOperator
+                    || state.rows[attempt.message] == Row::DeadLetter;
+                state.rows[attempt.message] =
+                    if is_dead_letter { Row::DeadLetter } else { Row::Due };
+                attempt.step = Step::Delete;
+                if attempt.is_held_retry {
                     state.consumers[consumer] = None;
                     return;
                 }
             }
             Step::Delete => {
-                delete(state, work);
+                delete(state, attempt);
                 state.consumers[consumer] = None;
                 return;
             }
         }
-        state.consumers[consumer] = Some(work);
+        state.consumers[consumer] = Some(attempt);
     }
 }
 
@@ -234,23 +235,27 @@ fn roll_back(state: &mut State, consumer: usize) {
     }
 }
 
-fn is_tried_from_table(state: &State, message: usize) -> bool {
-    state.consumers.iter().flatten().any(|work| work.message == message && work.is_from_table)
+fn is_being_retried(state: &State, message: usize) -> bool {
+    state
+        .consumers
+        .iter()
+        .flatten()
+        .any(|attempt| attempt.message == message && attempt.is_held_retry)
 }
 
-fn is_worked_on(state: &State, message: usize) -> bool {
-    state.consumers.iter().flatten().any(|work| work.message == message && work.has_handle)
+fn is_in_flight(state: &State, message: usize) -> bool {
+    state.consumers.iter().flatten().any(|attempt| attempt.message == message && attempt.has_handle)
 }
 
-/// A handle that another receive has replaced deletes nothing. A row goes in the transaction of its event, or
-/// when that is found to be committed.
-fn delete(state: &mut State, work: Work) {
-    if work.is_from_table {
-        state.rows[work.message] = Row::None;
+/// A stale receipt handle deletes nothing. A held row is deleted in its event's transaction, or
+/// when the event turns out to be committed already.
+fn delete(state: &mut State, attempt: Attempt) {
+    if attempt.is_held_retry {
+        state.rows[attempt.message] = Row::None;
         return;
     }
-    if work.has_handle && state.messages[work.message] == Message::Received {
-        state.messages[work.message] = Message::Deleted;
+    if attempt.has_handle && state.messages[attempt.message] == Message::Received {
+        state.messages[attempt.message] = Message::Deleted;
     }
 }
 
@@ -268,7 +273,7 @@ impl Model for Protocol {
             rows: [Row::None; MESSAGES.len()],
             has_horizon: false,
             has_purged: false,
-            troubles: Troubles::default(),
+            faults: Faults::default(),
         }]
     }
 
@@ -281,42 +286,43 @@ impl Model for Protocol {
                     actions.extend(idle.map(|consumer| Action::Receive(consumer, index)));
                 }
                 Message::Received => {
-                    // Nobody works on it any more: its time-out is certain. Otherwise it is trouble.
-                    if !is_worked_on(state, index) || self.may_come(Trouble::TimeOut, state) {
-                        actions.push(Action::TimeOut(index));
+                    // An abandoned message always times out. A timeout during processing counts as
+                    // a fault.
+                    if !is_in_flight(state, index) || self.may_occur(Fault::Timeout, state) {
+                        actions.push(Action::Timeout(index));
                     }
                 }
                 Message::Deleted => {}
             }
         }
         for consumer in 0..2 {
-            let Some(work) = state.consumers[consumer] else {
+            let Some(attempt) = state.consumers[consumer] else {
                 let due = (0..MESSAGES.len()).filter(|index| state.rows[*index] == Row::Due);
-                actions.extend(due.map(|index| Action::Take(consumer, index)));
+                actions.extend(due.map(|index| Action::Lease(consumer, index)));
                 continue;
             };
             if self.can_proceed(state, consumer) {
                 actions.push(Action::Proceed(consumer));
             }
-            if self.may_come(Trouble::Crash, state) {
+            if self.may_occur(Fault::Crash, state) {
                 actions.push(Action::Crash(consumer));
             }
-            if work.step == Step::Commit && self.may_come(Trouble::UnknownCommit, state) {
-                actions.push(Action::CommitOfUnknownOutcome(consumer, true));
-                actions.push(Action::CommitOfUnknownOutcome(consumer, false));
+            if attempt.step == Step::Commit && self.may_occur(Fault::InDoubtCommit, state) {
+                actions.push(Action::CommitInDoubt(consumer, true));
+                actions.push(Action::CommitInDoubt(consumer, false));
             }
-            if work.step == Step::Apply && self.may_come(Trouble::Failure, state) {
+            if attempt.step == Step::Apply && self.may_occur(Fault::Failure, state) {
                 actions.push(Action::Fail(consumer));
             }
-            if work.step == Step::Delete
-                && !work.is_from_table
-                && self.may_come(Trouble::LostDelete, state)
+            if attempt.step == Step::Delete
+                && !attempt.is_held_retry
+                && self.may_occur(Fault::LostDelete, state)
             {
                 actions.push(Action::LoseDelete(consumer));
             }
         }
         for (index, row) in state.rows.iter().enumerate() {
-            if *row == Row::Taken && !is_tried_from_table(state, index) {
+            if *row == Row::Leased && !is_being_retried(state, index) {
                 actions.push(Action::EndLease(index));
             }
         }
@@ -336,49 +342,50 @@ impl Model for Protocol {
             Action::Receive(consumer, message) => {
                 state.messages[message] = Message::Received;
                 let step = self.first_step();
-                let work = Work { message, step, is_from_table: false, has_handle: true };
-                state.consumers[consumer] = Some(work);
+                let attempt = Attempt { message, step, is_held_retry: false, has_handle: true };
+                state.consumers[consumer] = Some(attempt);
             }
-            Action::Take(consumer, message) => {
-                let is_kept = !self.is(Variant::TakenOutOfTable);
-                state.rows[message] = if is_kept { Row::Taken } else { Row::None };
+            Action::Lease(consumer, message) => {
+                let is_kept = !self.is(Variant::DeleteOnLease);
+                state.rows[message] = if is_kept { Row::Leased } else { Row::None };
                 let step = self.first_step();
-                let work = Work { message, step, is_from_table: true, has_handle: false };
-                state.consumers[consumer] = Some(work);
+                let attempt = Attempt { message, step, is_held_retry: true, has_handle: false };
+                state.consumers[consumer] = Some(attempt);
             }
             Action::EndLease(message) => state.rows[message] = Row::Due,
             Action::Fail(consumer) => {
-                state.troubles.come(Trouble::Failure);
+                state.faults.insert(Fault::Failure);
                 roll_back(&mut state, consumer);
-                state.consumers[consumer].as_mut().unwrap().step = Step::Park;
+                state.consumers[consumer].as_mut().unwrap().step = Step::HoldForRetry;
             }
             Action::Proceed(consumer) => self.proceed(&mut state, consumer),
-            Action::CommitOfUnknownOutcome(consumer, takes_place) => {
-                state.troubles.come(Trouble::UnknownCommit);
-                let mut work = state.consumers[consumer].unwrap();
-                match takes_place {
-                    true => commit(&mut state, consumer, MESSAGES[work.message]),
-                    false => roll_back(&mut state, consumer),
+            Action::CommitInDoubt(consumer, commits) => {
+                state.faults.insert(Fault::InDoubtCommit);
+                let mut attempt = state.consumers[consumer].unwrap();
+                if commits {
+                    commit(&mut state, consumer, MESSAGES[attempt.message]);
+                } else {
+                    roll_back(&mut state, consumer);
                 }
-                work.step = self.first_step();
-                state.consumers[consumer] = Some(work);
+                attempt.step = self.first_step();
+                state.consumers[consumer] = Some(attempt);
             }
             Action::LoseDelete(consumer) => {
-                state.troubles.come(Trouble::LostDelete);
+                state.faults.insert(Fault::LostDelete);
                 state.consumers[consumer] = None;
             }
             Action::Crash(consumer) => {
-                state.troubles.come(Trouble::Crash);
+                state.faults.insert(Fault::Crash);
                 roll_back(&mut state, consumer);
                 state.consumers[consumer] = None;
             }
-            Action::TimeOut(message) => {
-                if is_worked_on(&state, message) {
-                    state.troubles.come(Trouble::TimeOut);
+            Action::Timeout(message) => {
+                if is_in_flight(&state, message) {
+                    state.faults.insert(Fault::Timeout);
                 }
                 state.messages[message] = Message::Visible;
-                for work in state.consumers.iter_mut().flatten() {
-                    work.has_handle &= work.message != message;
+                for attempt in state.consumers.iter_mut().flatten() {
+                    attempt.has_handle &= attempt.message != message;
                 }
             }
             Action::AdvanceHorizon => state.has_horizon = true,
@@ -395,38 +402,38 @@ impl Model for Protocol {
             Property::always("applied at most once", |_, state: &State| state.effects.len() <= 1),
             Property::always("never deleted before it is safe", |_, state: &State| {
                 state.messages.iter().enumerate().all(|(index, message)| {
-                    // A payload that was not the applied one is held: no conflict is silent.
+                    // A conflicting payload must be held, never silently dropped.
                     *message != Message::Deleted
                         || state.effects.contains(&MESSAGES[index])
                         || state.rows[index] != Row::None
                 })
             }),
             Property::eventually("everything is settled", |_, state: &State| {
-                let is_settled = |row: &Row| matches!(row, Row::None | Row::ForPerson);
+                let is_settled = |row: &Row| matches!(row, Row::None | Row::DeadLetter);
                 state.messages.iter().all(|message| *message == Message::Deleted)
                     && state.rows.iter().all(is_settled)
             }),
             Property::sometimes("an event is applied and its conflict held", |_, state: &State| {
-                state.effects == ['a'] && state.rows == [Row::None, Row::None, Row::ForPerson]
+                state.effects == ['a'] && state.rows == [Row::None, Row::None, Row::DeadLetter]
             }),
             Property::sometimes("an old event is refused", |_, state: &State| {
-                state.effects.is_empty() && state.rows == [Row::ForPerson; 3]
+                state.effects.is_empty() && state.rows == [Row::DeadLetter; 3]
             }),
         ]
     }
 }
 
 #[test]
-fn as_built_everything_is_applied_once_or_held() {
+fn every_event_is_applied_once_or_held() {
     let start = std::time::Instant::now();
-    let checker = Protocol::new(Variant::AsBuilt).checker().spawn_bfs().join();
+    let checker = Protocol::new(Variant::Correct).checker().spawn_bfs().join();
     println!("{} states in {:.1} s", checker.unique_state_count(), start.elapsed().as_secs_f32());
     checker.assert_properties();
     assert!(checker.unique_state_count() > 10_000, "the model has shrunk");
 }
 
 #[test]
-fn each_broken_variant_is_found_out() {
+fn each_broken_variant_violates_a_property() {
     let once = "applied at most once";
     let safe = "never deleted before it is safe";
     for (variant, property) in [
@@ -435,14 +442,15 @@ fn each_broken_variant_is_found_out() {
         (Variant::PurgeWithoutHorizon, once),
         (Variant::HorizonBeforeClaim, once),
         (Variant::TrustedHandle, once),
-        (Variant::TakenOutOfTable, safe),
+        (Variant::DeleteOnLease, safe),
     ] {
         let checker = Protocol::new(variant)
             .checker()
             .finish_when(HasDiscoveries::AnyFailures)
             .spawn_bfs()
             .join();
-        let path = checker.discovery(property).unwrap_or_else(|| panic!("{variant:?} passes"));
+        let path =
+            checker.discovery(property).unwrap_or_else(|| panic!("{variant:?} was not caught"));
         let actions = path.into_actions();
         println!("{variant:?}: {} steps: {actions:?}", actions.len());
     }

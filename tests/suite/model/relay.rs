@@ -1,21 +1,21 @@
-//! A model of sending, explored completely: two messages of one ordering key in the outbox, and two processes that take
-//! them for a while, send them, and delete their rows; that may crash at any step, stand still until others have taken
-//! over, or lose an answer. What is broken on purpose is found out.
+//! Explores every state of a model of the outbox relay. Two processes lease, send and delete two
+//! messages with the same ordering key. A process may crash at any step, stall until its lease
+//! expires, or lose a response. Each deliberately broken variant must fail.
 
 use stateright::{Checker, HasDiscoveries, Model, Property};
 
-/// What is done as hapax does it, or wrongly in one way.
+/// The real protocol, or the protocol with one deliberate bug.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Variant {
-    AsBuilt,
-    /// The row goes when the message is taken, not when it is sent.
-    DeleteWhenTaken,
-    /// Each try has a key of its own, so the target cannot tell copies.
+    Correct,
+    /// The row is deleted when it is leased, before the message is sent.
+    DeleteOnLease,
+    /// Each attempt has a new idempotency key, so the target cannot detect duplicates.
     NewKeys,
-    /// The first is not waited for.
+    /// The second message does not wait for the first.
     WithoutOrder,
-    /// A process that dies keeps what it had taken.
-    TakenForEver,
+    /// The leases of a crashed process never expire.
+    LeaseNeverExpires,
 }
 
 const MESSAGES: usize = 2;
@@ -24,11 +24,11 @@ const PROCESSES: usize = 2;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 enum Row {
     Due,
-    Taken,
-    Gone,
+    Leased,
+    Deleted,
 }
 
-/// How far a process is with a message.
+/// A process's next step for a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 enum Step {
     Send,
@@ -39,18 +39,18 @@ enum Step {
 struct State {
     rows: [Row; MESSAGES],
     processes: [[Option<Step>; MESSAGES]; PROCESSES],
-    /// What took effect at the target, which keeps the keys.
+    /// The messages that took effect at the target, which deduplicates by key.
     effects: Vec<usize>,
     crashes: u8,
-    lost_answers: u8,
-    pauses: u8,
+    lost_responses: u8,
+    stalls: u8,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Action {
-    Take(usize, usize),
+    Lease(usize, usize),
     Proceed(usize, usize),
-    LoseAnswer(usize, usize),
+    LoseResponse(usize, usize),
     Crash(usize),
     EndLease(usize),
 }
@@ -62,10 +62,10 @@ impl Relays {
         self.0 == variant
     }
 
-    /// The first of the key has gone, or this process sends it before.
+    /// Whether every earlier message is deleted or leased by this process.
     fn is_next(&self, state: &State, process: usize, message: usize) -> bool {
         let is_free = |before: usize| {
-            state.rows[before] == Row::Gone || state.processes[process][before].is_some()
+            state.rows[before] == Row::Deleted || state.processes[process][before].is_some()
         };
         self.is(Variant::WithoutOrder) || (0..message).all(is_free)
     }
@@ -86,7 +86,7 @@ impl Relays {
     }
 }
 
-fn is_held(state: &State, message: usize) -> bool {
+fn is_in_flight(state: &State, message: usize) -> bool {
     state.processes.iter().any(|process| process[message].is_some())
 }
 
@@ -100,8 +100,8 @@ impl Model for Relays {
             processes: [[None; MESSAGES]; PROCESSES],
             effects: Vec::new(),
             crashes: 2,
-            lost_answers: 2,
-            pauses: 2,
+            lost_responses: 2,
+            stalls: 2,
         }]
     }
 
@@ -111,19 +111,20 @@ impl Model for Relays {
                 let is_due = state.rows[message] == Row::Due;
                 let is_here = state.processes[process][message].is_some();
                 if is_due && !is_here && self.is_next(state, process, message) {
-                    actions.push(Action::Take(process, message));
+                    actions.push(Action::Lease(process, message));
                 }
                 if self.may_proceed(state, process, message) {
                     actions.push(Action::Proceed(process, message));
                     let is_sent = state.processes[process][message] == Some(Step::Send);
-                    if is_sent && state.lost_answers > 0 {
-                        actions.push(Action::LoseAnswer(process, message));
+                    if is_sent && state.lost_responses > 0 {
+                        actions.push(Action::LoseResponse(process, message));
                     }
                 }
             }
-            // Nobody works on it any more: that its lease ends is certain. Otherwise somebody stands still.
-            let is_certain = !is_held(state, message) && !self.is(Variant::TakenForEver);
-            if state.rows[message] == Row::Taken && (is_certain || state.pauses > 0) {
+            // An abandoned lease always expires. Any other expiry means that a process stalled.
+            let is_abandoned =
+                !is_in_flight(state, message) && !self.is(Variant::LeaseNeverExpires);
+            if state.rows[message] == Row::Leased && (is_abandoned || state.stalls > 0) {
                 actions.push(Action::EndLease(message));
             }
         }
@@ -135,9 +136,9 @@ impl Model for Relays {
     fn next_state(&self, last: &State, action: Action) -> Option<State> {
         let mut state = last.clone();
         match action {
-            Action::Take(process, message) => {
-                let goes = self.is(Variant::DeleteWhenTaken);
-                state.rows[message] = if goes { Row::Gone } else { Row::Taken };
+            Action::Lease(process, message) => {
+                let deletes = self.is(Variant::DeleteOnLease);
+                state.rows[message] = if deletes { Row::Deleted } else { Row::Leased };
                 state.processes[process][message] = Some(Step::Send);
             }
             Action::Proceed(process, message) => match state.processes[process][message]? {
@@ -146,19 +147,19 @@ impl Model for Relays {
                     state.processes[process][message] = Some(Step::Delete);
                 }
                 Step::Delete => {
-                    state.rows[message] = Row::Gone;
+                    state.rows[message] = Row::Deleted;
                     state.processes[process][message] = None;
                 }
             },
-            // It is left to its row, and so are those behind it.
-            Action::LoseAnswer(process, message) => {
-                state.lost_answers -= 1;
+            // Release this message and all later ones for a retry.
+            Action::LoseResponse(process, message) => {
+                state.lost_responses -= 1;
                 self.arrive(&mut state, message);
-                for behind in message..MESSAGES {
-                    if state.processes[process][behind].take().is_some()
-                        && state.rows[behind] == Row::Taken
+                for later in message..MESSAGES {
+                    if state.processes[process][later].take().is_some()
+                        && state.rows[later] == Row::Leased
                     {
-                        state.rows[behind] = Row::Due;
+                        state.rows[later] = Row::Due;
                     }
                 }
             }
@@ -167,7 +168,7 @@ impl Model for Relays {
                 state.processes[process] = [None; MESSAGES];
             }
             Action::EndLease(message) => {
-                state.pauses -= u8::from(is_held(&state, message));
+                state.stalls -= u8::from(is_in_flight(&state, message));
                 state.rows[message] = Row::Due;
             }
         }
@@ -177,38 +178,39 @@ impl Model for Relays {
     fn properties(&self) -> Vec<Property<Self>> {
         vec![
             Property::always("one effect each, in order", |_, state: &State| {
-                state.effects.iter().enumerate().all(|(place, message)| place == *message)
+                state.effects.iter().enumerate().all(|(position, message)| position == *message)
             }),
-            Property::always("no row goes before its message arrived", |_, state: &State| {
-                let is_lost =
-                    |message| state.rows[message] == Row::Gone && !state.effects.contains(&message);
+            Property::always("no row is deleted before delivery", |_, state: &State| {
+                let is_lost = |message| {
+                    state.rows[message] == Row::Deleted && !state.effects.contains(&message)
+                };
                 !(0..MESSAGES).any(is_lost)
             }),
             Property::eventually("everything is sent", |_, state: &State| {
-                state.rows == [Row::Gone; MESSAGES]
+                state.rows == [Row::Deleted; MESSAGES]
             }),
         ]
     }
 }
 
 #[test]
-fn as_built_each_message_has_one_effect() {
-    let checker = Relays(Variant::AsBuilt).checker().spawn_bfs().join();
+fn each_message_takes_effect_once() {
+    let checker = Relays(Variant::Correct).checker().spawn_bfs().join();
     println!("{} states", checker.unique_state_count());
     checker.assert_properties();
     assert!(checker.unique_state_count() > 1_000, "the model has shrunk");
 }
 
 #[test]
-fn each_broken_variant_is_found_out() {
+fn each_broken_variant_violates_a_property() {
     for (variant, property) in [
-        (Variant::DeleteWhenTaken, "no row goes before its message arrived"),
+        (Variant::DeleteOnLease, "no row is deleted before delivery"),
         (Variant::NewKeys, "one effect each, in order"),
         (Variant::WithoutOrder, "one effect each, in order"),
-        (Variant::TakenForEver, "everything is sent"),
+        (Variant::LeaseNeverExpires, "everything is sent"),
     ] {
         let checker =
             Relays(variant).checker().finish_when(HasDiscoveries::AnyFailures).spawn_bfs().join();
-        assert!(checker.discovery(property).is_some(), "{variant:?} passes");
+        assert!(checker.discovery(property).is_some(), "{variant:?} was not caught");
     }
 }

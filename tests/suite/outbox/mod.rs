@@ -1,3 +1,4 @@
 //! Messages that appliers emit take effect once at each target.
 
+mod emit;
 mod relay;

@@ -1,18 +1,18 @@
-//! Tables of older versions: their claims are carried over, and nobody uses tables that he does not know.
+//! Claims in older table versions are migrated, and newer table versions are refused.
 
 use std::path::Path;
 use std::time::Duration;
 
 use crate::common::{
-    Database, Kind, POINTS_APPLIER, Prepared, client, config_text, emulator, hapax, number_series,
-    points, run, send_all, until_empty,
+    Database, Kind, POINTS_APPLIER, TestService, client, config_text, emulator, hapax,
+    number_series, points, run, send_all, until_empty,
 };
 use hapax::Config;
 use hapax::event::Envelope;
 
 crate::on_each_database!(
     claims_of_an_older_version_are_carried_over,
-    carrying_over_goes_on_where_it_was_killed,
+    a_killed_carry_over_resumes,
     tables_of_a_newer_version_are_refused,
 );
 
@@ -45,7 +45,7 @@ fn old_tables(kind: Kind) -> Database {
     database
 }
 
-/// How version 2 wrote a claim.
+/// The INSERT with which version 2 wrote a claim.
 fn old_claim(database: &Database, body: &str, event_time: &str) -> String {
     let event = Envelope::default().read(body).unwrap();
     let digest = match database.kind {
@@ -77,13 +77,13 @@ async fn claims_of_an_older_version_are_carried_over(kind: Kind) {
     let (code, output, errors) = run(hapax().args(["migrate", "--config"]).arg(&file));
     assert!(code == 0 && output.contains("carried 20 claims over"), "{output}{errors}");
     let in_users_history = database.number("SELECT count(*) FROM __diesel_schema_migrations");
-    assert_eq!(in_users_history, 0, "hapax's versions are in a history of their own");
+    assert_eq!(in_users_history, 0, "hapax must use its own migration history");
     let refused = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| {
         database.batch(&old_claim(&database, &points("evt-20", 1, 1), "NULL"));
     }));
-    assert!(refused.is_err(), "an older program cannot claim any more");
+    assert!(refused.is_err(), "an older version must not be able to write claims");
 
-    let running = Prepared::new(Config::load(&file).unwrap()).start().await.unwrap();
+    let running = TestService::new(Config::load(&file).unwrap()).start().await.unwrap();
     let dated = |body: &String, at: &str| {
         body.replace("\"payload\"", &format!("\"occurred_at\":\"{at}\",\"payload\""))
     };
@@ -103,7 +103,7 @@ async fn claims_of_an_older_version_are_carried_over(kind: Kind) {
     assert!(output.contains("Msg-old") && output.contains(r#""payload":"{}""#), "{output}");
 }
 
-async fn carrying_over_goes_on_where_it_was_killed(kind: Kind) {
+async fn a_killed_carry_over_resumes(kind: Kind) {
     const CLAIMS: i64 = 12_000;
     let database = old_tables(kind);
     let columns = "consumer, event_id, event_type, payload_digest, message_id, processed_at";

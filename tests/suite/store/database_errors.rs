@@ -1,11 +1,12 @@
-//! What real servers say when something is in the way, and what hapax takes it for: the evidence of
-//! `class_of` of each database.
+//! Provokes errors on real servers and checks how each backend classifies them.
 
 use crate::common;
 use std::sync::Barrier;
 use std::time::Duration;
 
-use crate::common::{Database, Guest, Kind, PrivateServer, hasty_store, store_at, store_with};
+use crate::common::{
+    Database, Kind, PrivateServer, RestrictedUser, store_at, store_with, store_with_timeout,
+};
 use diesel::connection::SimpleConnection;
 use diesel::result::Error;
 use diesel::{RunQueryDsl, sql_query};
@@ -18,17 +19,17 @@ use hapax::store::{
 use ErrorClass::{Contended, Down, Later, Lost, Never};
 
 crate::on_each_database!(
-    a_deadlock_may_be_over_next_time,
-    a_lock_time_out_may_be_over_next_time,
-    a_serialization_failure_may_be_over_next_time,
-    a_cancelled_statement_may_work_next_time,
-    a_statement_time_out_may_be_the_events_fault,
+    a_deadlock_is_contention,
+    a_lock_timeout_is_retryable,
+    a_serialization_failure_is_contention,
+    a_cancelled_statement_is_transient,
+    a_statement_timeout_is_transient,
     a_killed_connection_is_replaced,
-    a_full_disk_is_nobodys_event,
-    too_many_connections_are_waited_for,
-    a_missing_table_or_column_may_come,
-    a_missing_right_may_come,
-    violations_of_the_schema_are_told_apart,
+    a_full_disk_makes_the_database_unavailable,
+    the_connection_limit_is_reported_until_a_connection_is_free,
+    a_missing_table_or_column_is_transient,
+    a_missing_privilege_is_transient,
+    constraint_violations_are_classified_by_kind,
 );
 
 fn run(tx: &mut Tx, sql: &str) -> Result<(), Error> {
@@ -45,8 +46,8 @@ fn transaction(
     })
 }
 
-/// Why no connection can be had.
-fn refusal(store: &Store) -> String {
+/// The error message of a transaction that is expected to get no connection.
+fn connection_error(store: &Store) -> String {
     store.transact_here(|_| Ok(())).unwrap_err().to_string()
 }
 
@@ -59,8 +60,8 @@ fn assert_class(result: Result<(), DatabaseError>, expected: ErrorClass) {
 const FIRST: &str = "UPDATE account SET balance = balance + 1 WHERE id = 1";
 const SECOND: &str = "UPDATE account SET balance = balance + 1 WHERE id = 2";
 
-/// SQLite has one writer at a time: the transactions follow each other.
-async fn a_deadlock_may_be_over_next_time(kind: Kind) {
+/// SQLite has one writer at a time, so it cannot deadlock.
+async fn a_deadlock_is_contention(kind: Kind) {
     let database = Database::new(kind).with_accounts(2);
     let store = database.store();
     let both_hold_one = Barrier::new(2);
@@ -83,7 +84,7 @@ async fn a_deadlock_may_be_over_next_time(kind: Kind) {
     assert_eq!(database.balance(1), committed as i64);
 }
 
-async fn a_lock_time_out_may_be_over_next_time(kind: Kind) {
+async fn a_lock_timeout_is_retryable(kind: Kind) {
     let database = Database::new(kind).with_accounts(1);
     let (holder, waiter) = (database.store(), database.store());
     transaction(&holder, |tx| {
@@ -103,8 +104,8 @@ async fn a_lock_time_out_may_be_over_next_time(kind: Kind) {
     assert_eq!(database.balance(1), 1);
 }
 
-/// SQLite's transactions are serial by themselves, and MySQL knows of no such failure.
-async fn a_serialization_failure_may_be_over_next_time(kind: Kind) {
+/// Only PostgreSQL and MariaDB report serialization failures.
+async fn a_serialization_failure_is_contention(kind: Kind) {
     let database = Database::new(kind).with_accounts(1);
     let (reader, writer) = (database.store(), database.store());
     let result = match kind {
@@ -132,22 +133,22 @@ async fn a_serialization_failure_may_be_over_next_time(kind: Kind) {
     assert_eq!(database.balance(1), 1);
 }
 
-/// A statement that takes 30 s, and runs under the server's eyes all the time.
+/// A statement that runs for 30 s and fails if it is interrupted.
 fn slow(kind: Kind) -> &'static str {
     match kind {
         Kind::Sqlite => panic!("SQLite has no such function"),
         Kind::Postgres => "SELECT pg_sleep(30)",
-        // MariaDB takes an interrupted SLEEP for slept out, but not where it reads a table.
+        // MariaDB reports an interrupted SLEEP as an error only if the query reads a table.
         Kind::Mysql => "SELECT count(*) FROM information_schema.tables WHERE SLEEP(30) = 0",
     }
 }
 
-/// Ends the slow statement of `database` from outside, once it runs: `how` is PostgreSQL's function or
-/// MySQL's command.
+/// Waits for the slow statement to start, then interrupts it from another session. `how` is a
+/// PostgreSQL function or a MySQL command.
 fn interrupt(database: &Database, how: &str) {
     let deadline = std::time::Instant::now() + common::DEADLINE;
     let found = loop {
-        assert!(std::time::Instant::now() < deadline, "the slow statement does not run");
+        assert!(std::time::Instant::now() < deadline, "the slow statement did not start");
         let running = |connection: &mut Tx| {
             common::other_sessions(connection, database.kind, slow(database.kind))
         };
@@ -162,7 +163,7 @@ fn interrupt(database: &Database, how: &str) {
     }
 }
 
-async fn a_cancelled_statement_may_work_next_time(kind: Kind) {
+async fn a_cancelled_statement_is_transient(kind: Kind) {
     let how = match kind {
         Kind::Sqlite => return,
         Kind::Postgres => "pg_cancel_backend",
@@ -177,8 +178,8 @@ async fn a_cancelled_statement_may_work_next_time(kind: Kind) {
     });
 }
 
-/// SQLite has no statement time-out.
-async fn a_statement_time_out_may_be_the_events_fault(kind: Kind) {
+/// SQLite has no statement timeout.
+async fn a_statement_timeout_is_transient(kind: Kind) {
     if kind == Kind::Sqlite {
         return;
     }
@@ -211,7 +212,7 @@ async fn a_killed_connection_is_replaced(kind: Kind) {
     assert_eq!(database.balance(1), 1);
 }
 
-async fn a_full_disk_is_nobodys_event(kind: Kind) {
+async fn a_full_disk_makes_the_database_unavailable(kind: Kind) {
     let database = Database::new(kind);
     let store = store_with(&database.url, 1);
     let fill = match kind {
@@ -221,7 +222,7 @@ async fn a_full_disk_is_nobodys_event(kind: Kind) {
             "INSERT INTO t VALUES (zeroblob(1000000))"
         }
         Kind::Postgres => {
-            // Of one class with a full disk (53), which cannot be had here.
+            // The test cannot fill a disk, but this error has the same SQLSTATE class (53).
             let (_, name) = database.url.rsplit_once('/').unwrap();
             database.execute(&format!("ALTER DATABASE {name} SET temp_file_limit = '1MB'"));
             database.execute(&format!("ALTER DATABASE {name} SET work_mem = '64kB'"));
@@ -239,7 +240,7 @@ async fn a_full_disk_is_nobodys_event(kind: Kind) {
     assert_class(transaction(&store, |tx| run(tx, fill)), Down);
 }
 
-/// Another connection would not do better, and there would be no end of them.
+/// Every connection would fail in the same way, so reconnecting would loop forever.
 #[test]
 fn a_transaction_that_cannot_begin_is_refused_on_mysql() {
     let database = Database::new(Kind::Mysql);
@@ -258,34 +259,34 @@ fn a_transaction_that_cannot_begin_is_refused_on_mysql() {
         let begun = store_with(&url, 1).transact_with(frame, |_, _| Ok(()));
         sender.send(begun).unwrap();
     });
-    let begun = receiver.recv_timeout(Duration::from_secs(10)).expect("it is not tried for ever");
+    let begun = receiver.recv_timeout(Duration::from_secs(10)).expect("retries must be bounded");
     assert!(begun.unwrap_err().to_string().contains("full"));
 }
 
-async fn too_many_connections_are_waited_for(kind: Kind) {
+async fn the_connection_limit_is_reported_until_a_connection_is_free(kind: Kind) {
     if kind == Kind::Sqlite {
         return;
     }
     let database = Database::new(kind).with_accounts(1);
-    let guest = Guest::of(&database, 1);
+    let user = RestrictedUser::new(&database, 1);
     let connect_timeout = Duration::from_secs(1);
-    let patient = store_at(&guest.url);
-    let hasty = hasty_store(&guest.url, connect_timeout);
-    patient
+    let first = store_at(&user.url);
+    let second = store_with_timeout(&user.url, connect_timeout);
+    first
         .transact_here(|tx| {
             assert_eq!(connection_limit(tx).unwrap(), Some(1));
-            let refused = refusal(&hasty);
+            let refused = connection_error(&second);
             assert!(refused.contains("connections"), "{refused}");
             assert!(!refused.contains(":p@"), "{refused}");
             Ok(())
         })
         .unwrap();
-    drop(patient);
-    let patient = store_at(&guest.url);
-    transaction(&patient, |tx| run(tx, "SELECT 1")).unwrap();
+    drop(first);
+    let first = store_at(&user.url);
+    transaction(&first, |tx| run(tx, "SELECT 1")).unwrap();
 }
 
-async fn a_missing_table_or_column_may_come(kind: Kind) {
+async fn a_missing_table_or_column_is_transient(kind: Kind) {
     let database = Database::new(kind).with_accounts(1);
     let store = database.store();
     for sql in ["INSERT INTO nowhere VALUES (1)", "UPDATE account SET missing = 1"] {
@@ -293,20 +294,20 @@ async fn a_missing_table_or_column_may_come(kind: Kind) {
     }
 }
 
-async fn a_missing_right_may_come(kind: Kind) {
+async fn a_missing_privilege_is_transient(kind: Kind) {
     let database = Database::new(kind).with_accounts(1);
     if kind == Kind::Sqlite {
         let store = store_with(&database.url, 1);
         transaction(&store, |tx| run(tx, "PRAGMA query_only = ON")).unwrap();
         return transaction(&store, |tx| run(tx, FIRST)).expect("the connection is replaced");
     }
-    let guest = Guest::of(&database, 4);
-    let store = store_at(&guest.url);
+    let user = RestrictedUser::new(&database, 4);
+    let store = store_at(&user.url);
     assert_class(transaction(&store, |tx| run(tx, FIRST)), Later);
     drop(store);
 }
 
-async fn violations_of_the_schema_are_told_apart(kind: Kind) {
+async fn constraint_violations_are_classified_by_kind(kind: Kind) {
     let database = Database::new(kind).with_accounts(1);
     database.execute("CREATE TABLE c (n BIGINT NOT NULL CHECK (n > 0))");
     database.execute(
@@ -321,7 +322,7 @@ async fn violations_of_the_schema_are_told_apart(kind: Kind) {
     }
     for (sql, class) in [
         ("INSERT INTO account VALUES (2, NULL)", Never),
-        // The row that is in the way may go, and the parent may come.
+        // The conflicting row may be deleted later, and the parent row may be inserted.
         ("INSERT INTO account VALUES (1, 0)", Later),
         ("INSERT INTO child VALUES (9)", Later),
     ] {
@@ -330,37 +331,37 @@ async fn violations_of_the_schema_are_told_apart(kind: Kind) {
 }
 
 #[test]
-fn settings_of_postgres_that_break_a_promise_are_named() {
+fn unsafe_postgres_settings_cause_warnings() {
     let database = Database::new(Kind::Postgres);
     let found = |store: &Store| store.transact_here(concerns).unwrap();
     assert_eq!(found(&database.store()), Vec::<String>::new());
     let name = database.url.rsplit_once('/').unwrap().1;
     database.execute(&format!("ALTER DATABASE {name} SET synchronous_commit = off"));
-    let concern = found(&database.store()).remove(0);
-    assert!(concern.starts_with("synchronous_commit is off"), "{concern}");
+    let warning = found(&database.store()).remove(0);
+    assert!(warning.starts_with("synchronous_commit is off"), "{warning}");
 }
 
 #[test]
-fn settings_of_mysql_that_break_a_promise_are_named() {
+fn unsafe_mysql_settings_cause_warnings() {
     let found = |store: &Store| store.transact_here(concerns).unwrap();
     let database = Database::new(Kind::Mysql).with_accounts(1);
     assert_eq!(found(&database.store()), Vec::<String>::new());
     database.execute("CREATE TABLE log (n INT) ENGINE = MyISAM");
-    let concern = found(&database.store()).remove(0);
-    assert!(concern.starts_with("the table log has the engine MyISAM"), "{concern}");
+    let warning = found(&database.store()).remove(0);
+    assert!(warning.starts_with("the table log has the engine MyISAM"), "{warning}");
     database.store().run_alone(migrate).unwrap().unwrap();
     let name = database.url.rsplit_once('/').unwrap().1;
     let user = format!("worker_{name}");
     database.batch(&format!(
         "CREATE USER {user}@'%'; GRANT SELECT, INSERT, UPDATE ON {name}.* TO {user}@'%'"
     ));
-    let concern = found(&store_at(&database.url.replace("root@", &format!("{user}@")))).remove(0);
+    let warning = found(&store_at(&database.url.replace("root@", &format!("{user}@")))).remove(0);
     database.batch(&format!("DROP USER {user}@'%'"));
-    assert!(concern.starts_with("DELETE command denied to user"), "{concern}");
+    assert!(warning.starts_with("DELETE command denied to user"), "{warning}");
 }
 
 #[test]
-fn settings_of_mysql_that_stop_all_work_are_named_and_others_do_not_show() {
+fn only_harmful_mysql_server_options_cause_warnings() {
     const SETTINGS: [&str; 7] = [
         "--log-bin=binary",
         "--sync-binlog=0",
@@ -373,18 +374,18 @@ fn settings_of_mysql_that_stop_all_work_are_named_and_others_do_not_show() {
     let server = PrivateServer::start_with(Kind::Mysql, |_| SETTINGS.map(str::to_owned).into());
     let database = Database::on(&server);
     database.batch("SET SESSION binlog_format = ROW; CREATE TABLE word (text LONGTEXT)");
-    let mut named = database.store().transact_here(concerns).unwrap();
-    // The server's own tables are in this database.
-    named.retain(|concern| !concern.starts_with("the table "));
-    assert!(named[0].starts_with("sync_binlog is 0"), "{named:?}");
-    assert!(named[1].starts_with("binlog_format is STATEMENT"), "{named:?}");
-    assert!(named[2].starts_with("max_allowed_packet is 1048576"), "{named:?}");
-    assert_eq!(named.len(), 3, "{named:?}");
+    let mut reported = database.store().transact_here(concerns).unwrap();
+    // Ignore warnings about the system tables, which are in this database.
+    reported.retain(|warning| !warning.starts_with("the table "));
+    assert!(reported[0].starts_with("sync_binlog is 0"), "{reported:?}");
+    assert!(reported[1].starts_with("binlog_format is STATEMENT"), "{reported:?}");
+    assert!(reported[2].starts_with("max_allowed_packet is 1048576"), "{reported:?}");
+    assert_eq!(reported.len(), 3, "{reported:?}");
     let write = |tx: &mut _| run(tx, "INSERT INTO word VALUES ('a')");
     let refused = transaction(&database.store(), write).unwrap_err();
     assert!(refused.to_string().contains("BINLOG_FORMAT = STATEMENT"), "{refused}");
 
-    // A batch of these is larger than the server takes.
+    // A batch of these events exceeds max_allowed_packet.
     database.batch("SET GLOBAL binlog_format = ROW");
     let text = "x".repeat(100_000);
     let event =
@@ -399,7 +400,7 @@ fn settings_of_mysql_that_stop_all_work_are_named_and_others_do_not_show() {
         let applier =
             "[[applier]]\nevent_type = \"word\"\nsql = \"INSERT INTO word VALUES (:text)\"";
         let config = common::config_text(&database, &emulator.endpoint(), applier);
-        let service = common::Prepared::new(common::parse_config(&config));
+        let service = common::TestService::new(common::parse_config(&config));
         let running = service.start().await.unwrap();
         common::until_settled(&emulator, "orders", &database).await;
         running.drain().await;
@@ -413,12 +414,12 @@ fn a_postgres_standby_is_refused_until_it_is_promoted() {
     let server = PrivateServer::start_new(Kind::Postgres);
     let database = Database::on(&server).with_accounts(1);
     let connect_timeout = Duration::from_secs(1);
-    let store = hasty_store(&database.url, connect_timeout);
+    let store = store_with_timeout(&database.url, connect_timeout);
     transaction(&store, |tx| run(tx, FIRST)).unwrap();
     server.stop();
     server.become_standby();
     server.start();
-    let refused = refusal(&store);
+    let refused = connection_error(&store);
     assert!(refused.contains("cannot set transaction read-write mode"), "{refused}");
     server.promote();
     transaction(&store, |tx| run(tx, FIRST)).unwrap();
@@ -426,20 +427,20 @@ fn a_postgres_standby_is_refused_until_it_is_promoted() {
 }
 
 #[test]
-fn a_mysql_server_that_is_read_only_is_refused_and_one_that_is_not_strict_is_made_so() {
+fn read_only_mysql_is_refused_and_strict_mode_is_enforced() {
     let server = PrivateServer::start_new(Kind::Mysql);
     let database = Database::on(&server).with_accounts(1);
     let connect_timeout = Duration::from_secs(1);
-    let store = hasty_store(&database.url, connect_timeout);
+    let store = store_with_timeout(&database.url, connect_timeout);
     database.batch("SET GLOBAL read_only = ON");
-    let refused = refusal(&store);
+    let refused = connection_error(&store);
     assert!(refused.contains("read-only"), "{refused}");
     database.batch("SET GLOBAL read_only = OFF; CREATE TABLE word (text CHAR(3))");
     transaction(&store, |tx| run(tx, FIRST)).unwrap();
     for mode in ["", "ANSI_QUOTES,NO_BACKSLASH_ESCAPES"] {
         database.batch(&format!("SET GLOBAL sql_mode = '{mode}'"));
         let fresh = store_at(&database.url);
-        let cut_off = |tx: &mut _| run(tx, r#"INSERT INTO word VALUES ("it\'s")"#);
-        assert_class(transaction(&fresh, cut_off), Never);
+        let too_long = |tx: &mut _| run(tx, r#"INSERT INTO word VALUES ("it\'s")"#);
+        assert_class(transaction(&fresh, too_long), Never);
     }
 }

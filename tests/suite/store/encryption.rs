@@ -1,4 +1,4 @@
-//! Connections are encrypted where the URL says so, or not made; and who has a certificate is believed as the machine does.
+//! A URL that requires TLS never connects without it, and certificates are verified.
 
 use std::path::Path;
 use std::process::Command;
@@ -8,7 +8,7 @@ use crate::common::{
     free_port, hapax, left_in, run, store_at,
 };
 
-/// A certificate that is its own authority, as `certificate` and `key` in a folder.
+/// Writes a self-signed certificate and its key to the files `certificate` and `key`.
 fn make_certificate(folder: &Path) {
     let mut command = Command::new("openssl");
     command.args(["req", "-x509", "-newkey", "rsa:2048", "-nodes", "-days", "2"]);
@@ -19,21 +19,20 @@ fn make_certificate(folder: &Path) {
     assert_eq!(code, 0, "{errors}");
 }
 
-/// Whether a connection can be had.
 fn connects(url: &str) -> Result<(), String> {
     store_at(url).run_alone(|_| ()).map_err(|error| error.to_string())
 }
 
 #[test]
-fn mysql_is_spoken_to_in_secret_or_not_at_all() {
+fn mysql_enforces_ssl_mode() {
     let folder = tempfile::tempdir().unwrap();
     make_certificate(folder.path());
     let certificate = folder.path().join("certificate").display().to_string();
-    let server = PrivateServer::start_with(Kind::Mysql, |own| {
+    let server = PrivateServer::start_with(Kind::Mysql, |server_dir| {
         for name in ["certificate", "key"] {
-            std::fs::copy(folder.path().join(name), own.join(name)).unwrap();
+            std::fs::copy(folder.path().join(name), server_dir.join(name)).unwrap();
         }
-        let path = |name: &str| own.join(name).display().to_string();
+        let path = |name: &str| server_dir.join(name).display().to_string();
         vec![format!("--ssl-cert={}", path("certificate")), format!("--ssl-key={}", path("key"))]
     });
     let url = server.url();
@@ -52,12 +51,12 @@ fn mysql_is_spoken_to_in_secret_or_not_at_all() {
         connects(&format!("{}?ssl_mode={mode}", url.replace("root@", "tls:p@"))).unwrap();
     }
 
-    // MySQL makes certificates for itself, MariaDB since 11.4.
+    // MySQL, and MariaDB since 11.4, generate a certificate unless TLS is disabled.
     let no_encryption = |_: &Path| vec!["--loose-skip-ssl".into(), "--tls-version=".into()];
-    let open = PrivateServer::start_with(Kind::Mysql, no_encryption);
-    connects(&format!("{}?ssl_mode=disabled", open.url())).unwrap();
+    let plaintext = PrivateServer::start_with(Kind::Mysql, no_encryption);
+    connects(&format!("{}?ssl_mode=disabled", plaintext.url())).unwrap();
     // An attempt to log in unencrypted would fail with "Access denied" instead.
-    let url = open.url().replace("root@", "root:wrong@");
+    let url = plaintext.url().replace("root@", "root:wrong@");
     for mode in ["required", "REQUIRED", "verify_ca", "verify_identity"] {
         let refused = connects(&format!("{url}?ssl_mode={mode}")).unwrap_err();
         assert!(refused.contains("SSL") || refused.contains("not encrypted"), "{refused}");
@@ -65,31 +64,31 @@ fn mysql_is_spoken_to_in_secret_or_not_at_all() {
 }
 
 #[test]
-fn postgres_is_spoken_to_in_secret_or_not_at_all() {
+fn postgres_enforces_sslmode() {
     let folder = tempfile::tempdir().unwrap();
     make_certificate(folder.path());
     let certificate = folder.path().join("certificate").display().to_string();
-    let server = PrivateServer::start_with(Kind::Postgres, |own| {
+    let server = PrivateServer::start_with(Kind::Postgres, |server_dir| {
         for name in ["certificate", "key"] {
-            std::fs::copy(folder.path().join(name), own.join(name)).unwrap();
+            std::fs::copy(folder.path().join(name), server_dir.join(name)).unwrap();
         }
         let mut chmod = Command::new("chmod");
-        assert_eq!(run(chmod.arg("600").arg(own.join("key"))).0, 0);
-        let path = |name: &str| own.join(name).display().to_string();
+        assert_eq!(run(chmod.arg("600").arg(server_dir.join("key"))).0, 0);
+        let path = |name: &str| server_dir.join(name).display().to_string();
         let (certificate, key) = (path("certificate"), path("key"));
         vec![format!("-c ssl=on -c ssl_cert_file={certificate} -c ssl_key_file={key}")]
     });
     let url = server.url();
     connects(&format!("{url}?sslmode=verify-full&sslrootcert={certificate}")).unwrap();
     let unknown = connects(&format!("{url}?sslmode=verify-full&sslrootcert=system")).unwrap_err();
-    assert!(unknown.contains("certificate verify failed"), "the roots are found: {unknown}");
-    let open = PrivateServer::start_new(Kind::Postgres);
-    let refused = connects(&format!("{}?sslmode=require", open.url())).unwrap_err();
+    assert!(unknown.contains("certificate verify failed"), "system roots must load: {unknown}");
+    let plaintext = PrivateServer::start_new(Kind::Postgres);
+    let refused = connects(&format!("{}?sslmode=require", plaintext.url())).unwrap_err();
     assert!(refused.contains("SSL"), "{refused}");
 }
 
 #[test]
-fn a_queue_is_trusted_by_the_machines_authorities() {
+fn queue_certificates_are_verified_against_the_system_roots() {
     block_on(async {
         let emulator = emulator(&["orders"]);
         let url: url::Url = emulator.endpoint().parse().unwrap();
@@ -99,7 +98,7 @@ fn a_queue_is_trusted_by_the_machines_authorities() {
     });
 }
 
-/// Sends two messages by way of a proxy whose certificate only the second sender has reason to believe.
+/// Sends two messages through a TLS proxy. Only the second sender trusts its certificate.
 fn send_by_tls(plain_port: u16) {
     let folder = tempfile::tempdir().unwrap();
     make_certificate(folder.path());
@@ -115,7 +114,7 @@ fn send_by_tls(plain_port: u16) {
     let _socat = Process::start(socat);
     let start = std::time::Instant::now();
     while std::net::TcpStream::connect(("127.0.0.1", port)).is_err() {
-        assert!(start.elapsed() < DEADLINE, "socat does not listen");
+        assert!(start.elapsed() < DEADLINE, "socat did not start listening");
         std::thread::sleep(std::time::Duration::from_millis(10));
     }
     let send = || {

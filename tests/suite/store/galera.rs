@@ -1,4 +1,4 @@
-//! A cluster of three servers that all take writes: who committed first is found out at the COMMIT.
+//! A three-node Galera cluster. Every node accepts writes, and conflicts surface at COMMIT.
 
 use crate::common::{
     Database, Kind, POINTS_APPLIER, PrivateServer, Process, block_on, client, config_text,
@@ -6,12 +6,12 @@ use crate::common::{
 };
 use hapax::store::migrate;
 
-/// Where Debian's galera-4 puts it, which its mariadb-server needs.
+/// Installed by Debian's galera-4, a dependency of mariadb-server.
 const PROVIDER: &str = "/usr/lib/galera/libgalera_smm.so";
 const NODES: usize = 3;
 const EVENTS: i64 = 2_000;
 
-/// The nodes, each of which has joined the first.
+/// The first node bootstraps the cluster and the others join it.
 fn cluster() -> Vec<PrivateServer> {
     let ports: Vec<u16> = (0..NODES).map(|_| free_port()).collect();
     let addresses: Vec<String> = ports.iter().map(|port| format!("127.0.0.1:{port}")).collect();
@@ -51,7 +51,7 @@ fn two_services_on_two_nodes_apply_each_event_once() {
     block_on(async {
         let emulator = emulator(&["orders"]);
         let first = Database::at(Kind::Mysql, at(0)).with_accounts(20);
-        // The lock that keeps two from migrating at once is a node's own.
+        // Migrate first, because the migration lock is local to each node.
         first.store().run_alone(migrate).unwrap().unwrap();
         let mut processes: Vec<Process> = databases[..2]
             .iter()
@@ -67,7 +67,7 @@ fn two_services_on_two_nodes_apply_each_event_once() {
         for process in &processes {
             process.until_says("started").await;
         }
-        // Twice each, so that both nodes get copies.
+        // Send each event twice, so that both nodes get copies.
         let bodies: Vec<String> =
             (0..2 * EVENTS).map(|n| points(&format!("evt-{}", n / 2), 1 + n / 2 % 20, 1)).collect();
         send_all(&client(&emulator.endpoint()), "orders", &bodies).await;
@@ -81,7 +81,8 @@ fn two_services_on_two_nodes_apply_each_event_once() {
                 let total = database.number("SELECT sum(balance) FROM account");
                 (total, database.processed(), database.held())
             };
-            eventually("each node has all", || found() == (EVENTS, EVENTS, Vec::new())).await;
+            eventually("the node has every event", || found() == (EVENTS, EVENTS, Vec::new()))
+                .await;
         }
     });
 }

@@ -10,7 +10,8 @@ use hapax::store::{
 
 use crate::common::{
     Database, Kind, POINTS_APPLIER, PrivateServer, Process, block_on, client, config_text,
-    emulator, eventually, hapax, left_in, points, points_applier_and, run, send_all, until_tried,
+    emulator, eventually, hapax, left_in, points, points_applier_and, run, send_all,
+    until_attempted,
 };
 
 fn database_on(server: &PrivateServer, name: &str) -> Database {
@@ -56,7 +57,7 @@ fn sessions_keep_the_servers_checks_and_the_default_syntax() {
             let bodies = [points(r"\\'", 1, 1), points("no account", 2, 1)];
             send_all(&client(&endpoint), "orders", &bodies).await;
             let _service = Process::start(command("run", &database, &endpoint, &applier));
-            until_tried(&emulator, "orders", &database).await;
+            until_attempted(&emulator, "orders", &database).await;
         });
         assert_eq!(database.held(), ["failing"], "{dialect}");
         assert_eq!(database.texts("SELECT value FROM seen"), [r"it's 1\'"], "{dialect}");

@@ -1,9 +1,9 @@
-//! Behind a proxy that gives each transaction another connection, or sends what reads to a replica.
+//! Databases behind a transaction pooler or a read/write splitting proxy.
 
 use crate::common::{
-    Database, Kind, POINTS_APPLIER, PgBouncer, Prepared, PrivateServer, SERVER_CONNECTIONS,
-    Splitter, block_on, client, config_text, emulator, parse_config, points, send_all, store_with,
-    until_settled,
+    Database, Kind, POINTS_APPLIER, PgBouncer, PrivateServer, SERVER_CONNECTIONS, Splitter,
+    TestService, block_on, client, config_text, emulator, parse_config, points, send_all,
+    store_with, until_settled,
 };
 
 use std::sync::Barrier;
@@ -26,7 +26,7 @@ fn two_services_share_three_connections_through_a_transaction_pooling_proxy() {
             let text = config_text(&database, &emulator.endpoint(), POINTS_APPLIER);
             let mut config = parse_config(&text);
             config.database.url = url.as_str().parse().unwrap();
-            Prepared::new(config)
+            TestService::new(config)
         };
         let (one, other) = (service().start().await.unwrap(), service().start().await.unwrap());
         until_settled(&emulator, "orders", &database).await;
@@ -46,7 +46,8 @@ diesel::table! { account (id) { id -> BigInt, balance -> BigInt, } }
 
 type Read = fn(&mut Tx) -> QueryResult<i64>;
 
-/// diesel keeps queries prepared, by number, and claims, too. The first of each connection has the same one.
+/// diesel numbers prepared statements per connection, so this query and [`balance`] would get the
+/// same name on their two connections.
 fn id(tx: &mut Tx) -> QueryResult<i64> {
     account::table.find(7).select(account::id).first(tx)
 }
@@ -55,7 +56,7 @@ fn balance(tx: &mut Tx) -> QueryResult<i64> {
     account::table.find(7).select(account::balance).first(tx)
 }
 
-/// Where sessions are shared, a prepared statement can be another's.
+/// In a shared session, a prepared statement name may refer to another client's statement.
 #[test]
 fn connections_that_share_sessions_run_their_own_statements() {
     let database = Database::new(Kind::Postgres).with_accounts(10);
@@ -63,11 +64,11 @@ fn connections_that_share_sessions_run_their_own_statements() {
     let proxy = PgBouncer::in_front_of(&url);
     url.set_port(Some(proxy.port)).unwrap();
     let connections = [store_with(url.as_str(), 1), store_with(url.as_str(), 1)];
-    let works: [(Read, i64); 2] = [(id, 7), (balance, 0)];
+    let queries: [(Read, i64); 2] = [(id, 7), (balance, 0)];
     let both_began = Barrier::new(2);
-    // At the same time, so that each has a session of its own.
+    // Run concurrently, so that each connection gets its own session.
     std::thread::scope(|scope| {
-        for (store, (read, expected)) in connections.iter().zip(works) {
+        for (store, (read, expected)) in connections.iter().zip(queries) {
             let both_began = &both_began;
             scope.spawn(move || {
                 let work = |tx: &mut Tx| read(tx).inspect(|_| _ = both_began.wait());
@@ -75,9 +76,9 @@ fn connections_that_share_sessions_run_their_own_statements() {
             });
         }
     });
-    // One after the other, so that both have the session that was free last: one of them has the other's.
+    // Run sequentially, so that both connections get the most recently released session.
     for _ in 0..3 {
-        for (store, (read, expected)) in connections.iter().zip(works) {
+        for (store, (read, expected)) in connections.iter().zip(queries) {
             assert_eq!(store.transact_here(read).unwrap(), expected);
         }
     }
@@ -106,28 +107,29 @@ fn primary_and_replica() -> [PrivateServer; 2] {
     [primary, replica]
 }
 
-/// A claim that is looked for at the replica is not there yet.
+/// A lookup on the lagging replica would miss a recent claim.
 #[test]
-fn a_proxy_that_sends_reads_to_a_replica_is_no_danger_on_mysql() {
+fn read_write_splitting_is_safe_on_mysql() {
     block_on(events_are_applied_once_behind_a_splitter());
 }
 
 async fn events_are_applied_once_behind_a_splitter() {
     const EVENTS: usize = 300;
     let [primary, replica] = primary_and_replica();
-    let before = |within| Splitter::before(primary.port(), replica.port(), within);
-    let (proxy, too_much) = (before(false), before(true));
+    let start =
+        |split_transactions| Splitter::start(primary.port(), replica.port(), split_transactions);
+    let (proxy, unsafe_proxy) = (start(false), start(true));
     let database = Database::on(&primary).with_accounts(10);
-    let behind = |proxy: &Splitter| {
+    let url_through = |proxy: &Splitter| {
         database.url.replace(&format!(":{}/", primary.port()), &format!(":{}/", proxy.port))
     };
-    let refusal = store_with(&behind(&too_much), 1).try_connection().unwrap_err().0;
+    let refusal = store_with(&url_through(&unsafe_proxy), 1).try_connection().unwrap_err().0;
     assert!(refusal.contains("a replica, which lags behind"), "{refusal}");
 
     let emulator = emulator(&["orders"]);
     let text = config_text(&database, &emulator.endpoint(), POINTS_APPLIER);
-    let config = parse_config(&text.replace(&database.url, &behind(&proxy)));
-    let running = Prepared::new(config).start().await.unwrap();
+    let config = parse_config(&text.replace(&database.url, &url_through(&proxy)));
+    let running = TestService::new(config).start().await.unwrap();
     let event = |number: usize| points(&format!("evt-{number}"), 1 + number as i64 % 10, 1);
     for _ in 0..3 {
         let bodies: Vec<String> = (0..EVENTS).map(event).collect();

@@ -17,22 +17,22 @@ use hapax::store::{
 
 crate::on_each_database!(
     a_claim_is_fresh_once_and_then_known_by_its_digest,
-    claims_of_any_number_are_answered_one_by_one,
+    batches_of_any_size_get_one_result_per_claim,
     a_rolled_back_claim_is_fresh_again,
-    a_transaction_that_ended_within_is_not_taken_for_committed,
-    ids_are_told_apart_byte_by_byte,
-    a_claim_that_a_purge_made_fresh_is_not_committed,
+    a_transaction_that_ended_early_is_not_reported_as_committed,
+    event_ids_are_compared_byte_by_byte,
+    a_claim_that_races_with_a_purge_is_not_committed,
     a_nested_transaction_left_open_is_not_committed,
-    what_a_transaction_leaves_in_its_session_does_not_reach_the_next,
-    only_the_claims_own_key_counts_as_known,
-    instances_that_start_at_once_migrate_once,
+    session_state_does_not_leak_into_the_next_transaction,
+    another_unique_violation_is_not_mistaken_for_a_duplicate,
+    concurrent_instances_migrate_once,
     a_message_held_again_is_one_row,
-    texts_that_all_differ_are_one_cause_in_the_end,
-    what_a_wrong_clock_has_put_off_is_tried,
-    a_copy_whose_effect_is_unclear_makes_its_row_unclear,
-    suspects_are_taken_apart_and_few_at_a_time,
-    what_others_have_taken_meanwhile_is_theirs,
-    a_connection_that_saw_a_panic_is_not_used_again,
+    the_number_of_held_causes_is_bounded,
+    a_retry_postponed_by_a_wrong_clock_is_rescheduled,
+    an_in_doubt_copy_marks_its_row_in_doubt,
+    suspected_poison_messages_are_leased_separately_in_small_batches,
+    an_expired_lease_cannot_release_a_newer_lease,
+    a_connection_is_not_reused_after_a_panic,
 );
 
 const DIGEST: [u8; 32] = [7; 32];
@@ -63,10 +63,10 @@ fn migrated(kind: Kind) -> (Database, Store) {
 }
 
 fn claim_now(store: &Store, consumer: &str, ids: &[&str]) -> Result<Vec<Claim>, TransactionError> {
-    claim_guessing(store, consumer, ids, false)
+    claim_with_hint(store, consumer, ids, false)
 }
 
-fn claim_guessing(
+fn claim_with_hint(
     store: &Store,
     consumer: &str,
     ids: &[&str],
@@ -80,31 +80,31 @@ fn claim_guessing(
 
 async fn a_claim_is_fresh_once_and_then_known_by_its_digest(kind: Kind) {
     let (_database, store) = migrated(kind);
-    for (guess, consumer) in [(false, "c"), (true, "d")] {
+    for (hint, consumer) in [(false, "c"), (true, "d")] {
         let known = |id| known(consumer, id);
-        let claim = |ids: &[&str]| claim_guessing(&store, consumer, ids, guess).unwrap();
-        assert_eq!(claim(&["b", "a"]), [Claim::Fresh, Claim::Fresh], "{guess}");
+        let claim = |ids: &[&str]| claim_with_hint(&store, consumer, ids, hint).unwrap();
+        assert_eq!(claim(&["b", "a"]), [Claim::Fresh, Claim::Fresh], "{hint}");
         assert_eq!(claim(&["a", "c", "b"]), [known("a"), Claim::Fresh, known("b")]);
         assert_eq!(claim(&["b", "a"]), [known("b"), known("a")]);
     }
     assert_eq!(claim_now(&store, "another", &["a"]).unwrap(), [Claim::Fresh]);
 }
 
-async fn claims_of_any_number_are_answered_one_by_one(kind: Kind) {
+async fn batches_of_any_size_get_one_result_per_claim(kind: Kind) {
     let (_database, store) = migrated(kind);
     let mut claimed = 0;
-    // Twice, for a statement may stay prepared.
+    // Use each size twice to exercise cached prepared statements.
     for count in [1, 2, 3, 5, 8, 64, 100, 256, 257].into_iter().flat_map(|count| [count, count]) {
         let fresh: Vec<String> = (claimed..claimed + count).map(|n| format!("evt-{n}")).collect();
-        let ask = |ids: &[String]| {
+        let claim_all = |ids: &[String]| {
             let ids: Vec<&str> = ids.iter().map(String::as_str).collect();
             claim_now(&store, "c", &ids).unwrap()
         };
-        assert_eq!(ask(&fresh), vec![Claim::Fresh; count], "{count}");
+        assert_eq!(claim_all(&fresh), vec![Claim::Fresh; count], "{count}");
         let others = [format!("other-{claimed}")];
-        let answers = ask(&[fresh.as_slice(), &others].concat());
+        let results = claim_all(&[fresh.as_slice(), &others].concat());
         let known = fresh.iter().map(|id| known("c", id)).collect();
-        assert_eq!(answers, [known, vec![Claim::Fresh]].concat(), "{count}");
+        assert_eq!(results, [known, vec![Claim::Fresh]].concat(), "{count}");
         claimed += count;
     }
 }
@@ -120,8 +120,8 @@ async fn a_rolled_back_claim_is_fresh_again(kind: Kind) {
     assert_eq!(claim_now(&store, "c", &["a"]).unwrap(), [Claim::Fresh]);
 }
 
-/// The purge comes between the begin of the transaction and its claim. SQLite's begin locks it out.
-async fn a_claim_that_a_purge_made_fresh_is_not_committed(kind: Kind) {
+/// The purge runs between BEGIN and the claim. On SQLite, BEGIN takes a lock that prevents this.
+async fn a_claim_that_races_with_a_purge_is_not_committed(kind: Kind) {
     if kind == Kind::Sqlite {
         return;
     }
@@ -135,28 +135,28 @@ async fn a_claim_that_a_purge_made_fresh_is_not_committed(kind: Kind) {
     let apply_old = |before: &dyn Fn()| {
         store.transact_framed(store.frame(), |tx, frame| {
             before();
-            let answer = claim(tx, &[old], frame)?;
+            let claims = claim(tx, &[old], frame)?;
             frame.dated = vec![DatedClaim { event_type, key: old.key, event_time }];
             frame.condition = Some(rules.condition(event_type, Some(event_time)));
-            Ok::<_, Abort<()>>(answer)
+            Ok::<_, Abort<()>>(claims)
         })
     };
     assert_eq!(apply_old(&|| ()).unwrap().unwrap(), [Claim::Fresh]);
-    let forget = || {
+    let run_purge = || {
         let horizon = "UPDATE processed_event_type SET horizon = '2025-12-01 00:00:00'";
         database.execute(horizon);
         let purge = |tx: &mut _| delete_claims(tx, "c", "t", at("12-01"), 10);
         assert_eq!(store.transact_here(purge).unwrap(), 1);
     };
-    let Err(Aborted::Database(error)) = apply_old(&forget).unwrap() else {
-        panic!("a forgotten event was claimed anew")
+    let Err(Aborted::Database(error)) = apply_old(&run_purge).unwrap() else {
+        panic!("a purged event was claimed again")
     };
     assert!(NotCommitted::RulesChanged.is_in(&error.error), "{error}");
     assert_eq!((error.class, database.processed()), (ErrorClass::Later, 0));
 }
 
-/// As an applier's that swallows a database error and goes on, or ends the transaction by itself.
-async fn a_transaction_that_ended_within_is_not_taken_for_committed(kind: Kind) {
+/// Simulates an applier that ignores a database error or ends the transaction itself.
+async fn a_transaction_that_ended_early_is_not_reported_as_committed(kind: Kind) {
     let (database, store) = migrated(kind);
     database.execute("CREATE TABLE account (id BIGINT PRIMARY KEY, balance BIGINT NOT NULL)");
     let mut endings = vec![("ROLLBACK", NotCommitted::EndedWithin)];
@@ -177,12 +177,12 @@ async fn a_transaction_that_ended_within_is_not_taken_for_committed(kind: Kind) 
         assert_eq!(database.processed(), 0);
         assert_eq!(database.number("SELECT count(*) FROM account"), 0);
     }
-    assert_eq!(claim_now(&store, "c", &["a"]).unwrap(), [Claim::Fresh], "the store goes on");
+    assert_eq!(claim_now(&store, "c", &["a"]).unwrap(), [Claim::Fresh], "the store still works");
 }
 
-/// Some errors have no number of their own.
+/// Some errors have no distinct code and are recognized by their text.
 #[test]
-fn errors_are_known_whatever_language_the_server_speaks_on_mysql() {
+fn errors_are_recognized_in_any_server_language_on_mysql() {
     let server = PrivateServer::start_with(Kind::Mysql, |_| vec!["--lc-messages=de_DE".into()]);
     let store = Database::on(&server).store();
     store.run_alone(migrate).unwrap().unwrap();
@@ -191,11 +191,11 @@ fn errors_are_known_whatever_language_the_server_speaks_on_mysql() {
     assert!(NotCommitted::EndedWithin.is_in(&error.error), "{error}");
 }
 
-/// As an applier's that begins a nested transaction by hand, or whose panic in one was caught.
+/// Simulates an applier that begins a nested transaction manually, or catches a panic inside one.
 async fn a_nested_transaction_left_open_is_not_committed(kind: Kind) {
     type Manager = <Tx as diesel::Connection>::TransactionManager;
     let (database, store) = migrated(kind);
-    let ops = |tx: &mut Tx| Manager::begin_transaction(tx);
+    let manually = |tx: &mut Tx| Manager::begin_transaction(tx);
     let by_panic = |tx: &mut Tx| {
         let nested = std::panic::AssertUnwindSafe(|| {
             tx.transaction::<(), Error, _>(|_| panic!("within a nested transaction"))
@@ -203,9 +203,9 @@ async fn a_nested_transaction_left_open_is_not_committed(kind: Kind) {
         _ = std::panic::catch_unwind(nested);
         Ok(())
     };
-    type Way<'a> = &'a dyn Fn(&mut Tx) -> diesel::QueryResult<()>;
-    let ways: [Way<'_>; 2] = [&ops, &by_panic];
-    for leave_open in ways {
+    type LeaveOpen<'a> = &'a dyn Fn(&mut Tx) -> diesel::QueryResult<()>;
+    let cases: [LeaveOpen<'_>; 2] = [&manually, &by_panic];
+    for leave_open in cases {
         let result = store.transact_here(|tx| {
             claim(tx, &[new_claim("c", "a")], &Frame::default())?;
             leave_open(tx)
@@ -214,11 +214,11 @@ async fn a_nested_transaction_left_open_is_not_committed(kind: Kind) {
         assert!(NotCommitted::NestedLeftOpen.is_in(&error.error), "{error}");
         assert_eq!(database.processed(), 0);
     }
-    assert_eq!(claim_now(&store, "c", &["a"]).unwrap(), [Claim::Fresh], "the store goes on");
+    assert_eq!(claim_now(&store, "c", &["a"]).unwrap(), [Claim::Fresh], "the store still works");
 }
 
-/// Settings, temporary tables and locks: see the table in README.md.
-async fn what_a_transaction_leaves_in_its_session_does_not_reach_the_next(kind: Kind) {
+/// Session state includes settings, temporary tables and advisory locks.
+async fn session_state_does_not_leak_into_the_next_transaction(kind: Kind) {
     let database = Database::new(kind);
     let store = store_with(&database.url, 1);
     let (leave, look): (&[&str], &str) = match kind {
@@ -262,7 +262,7 @@ async fn what_a_transaction_leaves_in_its_session_does_not_reach_the_next(kind: 
     assert_eq!(found.clean, 4);
 }
 
-async fn ids_are_told_apart_byte_by_byte(kind: Kind) {
+async fn event_ids_are_compared_byte_by_byte(kind: Kind) {
     let (database, store) = migrated(kind);
     let ids = ["a", "A", "a ", " a", "á", "a\u{301}", "é", "e", "😀", "😁", "ß", "ss", "\u{1}"];
     assert_eq!(claim_now(&store, "c", &ids).unwrap(), vec![Claim::Fresh; ids.len()]);
@@ -271,7 +271,7 @@ async fn ids_are_told_apart_byte_by_byte(kind: Kind) {
     assert_eq!(database.processed(), ids.len() as i64);
 }
 
-async fn only_the_claims_own_key_counts_as_known(kind: Kind) {
+async fn another_unique_violation_is_not_mistaken_for_a_duplicate(kind: Kind) {
     let (database, store) = migrated(kind);
     database.execute("CREATE UNIQUE INDEX another_key ON processed_event (event_type)");
     claim_now(&store, "c", &["a"]).unwrap();
@@ -280,7 +280,7 @@ async fn only_the_claims_own_key_counts_as_known(kind: Kind) {
     assert_eq!(database.processed(), 1);
 }
 
-async fn instances_that_start_at_once_migrate_once(kind: Kind) {
+async fn concurrent_instances_migrate_once(kind: Kind) {
     let database = Database::new(kind);
     let threads: Vec<_> = (0..6)
         .map(|_| {
@@ -291,7 +291,7 @@ async fn instances_that_start_at_once_migrate_once(kind: Kind) {
     let applied: Vec<usize> = threads.into_iter().map(|thread| thread.join().unwrap()).collect();
     let all = applied.iter().max().unwrap();
     assert!(*all > 0);
-    assert_eq!(applied.iter().sum::<usize>(), *all, "one instance applied all: {applied:?}");
+    assert_eq!(applied.iter().sum::<usize>(), *all, "only one instance may migrate: {applied:?}");
 }
 
 fn held_message() -> NewHeldMessage {
@@ -304,7 +304,7 @@ fn held_message() -> NewHeldMessage {
         event_id: None,
         event_type: None,
         reason: HoldReason::Malformed.as_str(),
-        // MySQL has room for 64 KiB of it.
+        // Longer than the column's 64 KiB limit on MySQL.
         detail: "with \0 inside, ".repeat(10_000),
         body: vec![0, 255, 39],
         enqueued_at: None,
@@ -319,8 +319,8 @@ fn held_message() -> NewHeldMessage {
     }
 }
 
-/// A clock that was a year ahead for a moment has dated its next try.
-async fn what_a_wrong_clock_has_put_off_is_tried(kind: Kind) {
+/// The retry was scheduled while the clock was a year ahead.
+async fn a_retry_postponed_by_a_wrong_clock_is_rescheduled(kind: Kind) {
     let (_database, store) = migrated(kind);
     let now = chrono::Utc::now().naive_utc();
     let next_tries = [now + TimeDelta::days(365), now + TimeDelta::minutes(10)];
@@ -336,10 +336,10 @@ async fn what_a_wrong_clock_has_put_off_is_tried(kind: Kind) {
     store.transact_here(|tx| park(tx, "c", messages.clone())).unwrap();
     let due = |tx: &mut Tx| Ok(look(tx, "c", &["q"], &["e".to_owned()])?.event_types);
     assert!(store.transact_here(due).unwrap().is_empty());
-    let bring_back = |tx: &mut Tx| bring_back_held(tx, "c", TimeDelta::days(1));
-    assert_eq!(store.transact_here(bring_back).unwrap(), 1);
+    let reschedule = |tx: &mut Tx| bring_back_held(tx, "c", TimeDelta::days(1));
+    assert_eq!(store.transact_here(reschedule).unwrap(), 1);
     assert_eq!(store.transact_here(due).unwrap(), ["e"]);
-    assert_eq!(store.transact_here(bring_back).unwrap(), 0);
+    assert_eq!(store.transact_here(reschedule).unwrap(), 0);
 }
 
 async fn a_message_held_again_is_one_row(kind: Kind) {
@@ -361,8 +361,9 @@ async fn a_message_held_again_is_one_row(kind: Kind) {
     assert_eq!(database.texts(bytes), ["00FF27"]);
 }
 
-/// Texts with names in them cannot be folded, and all causes are read each second.
-async fn texts_that_all_differ_are_one_cause_in_the_end(kind: Kind) {
+/// Error messages that contain names cannot be grouped, and the service reads all causes every
+/// second.
+async fn the_number_of_held_causes_is_bounded(kind: Kind) {
     let (database, store) = migrated(kind);
     let letter = |digit: u8| char::from(digit - b'0' + b'a');
     let word = |number: u32| number.to_string().bytes().map(letter).collect::<String>();
@@ -378,17 +379,19 @@ async fn texts_that_all_differ_are_one_cause_in_the_end(kind: Kind) {
     assert_eq!((causes(), database.number("SELECT sum(messages) FROM held_cause")), (201, 250));
     let lost = "SELECT count(*) FROM held_message WHERE cause NOT IN (SELECT id FROM held_cause)";
     assert_eq!(database.number(lost), 0);
-    let person = Operator { name: "p", note: "n" };
+    let operator = Operator { name: "p", note: "n" };
     let all = store.read_here(|tx| list_held(tx, "c", &HeldFilter::default(), 300)).unwrap();
     let decide_all = |tx: &mut Tx| {
-        all.iter().try_for_each(|held| decide(tx, "c", held, person, Decision::Dismissed).map(drop))
+        all.iter()
+            .try_for_each(|held| decide(tx, "c", held, operator, Decision::Dismissed).map(drop))
     };
     store.transact_here(decide_all).unwrap();
-    assert_eq!(causes(), 0, "nothing is left behind");
+    assert_eq!(causes(), 0, "empty causes must be deleted");
 }
 
-/// A person's word is about claims that are no younger than `last_held_at`.
-async fn a_copy_whose_effect_is_unclear_makes_its_row_unclear(kind: Kind) {
+/// `last_held_at` must not advance afterwards, because `--not-applied` overrides claims up to that
+/// time.
+async fn an_in_doubt_copy_marks_its_row_in_doubt(kind: Kind) {
     let (database, store) = migrated(kind);
     let day = TimeDelta::days(1);
     let copy = |number: i32, reason: HoldReason| NewHeldMessage {
@@ -404,12 +407,16 @@ async fn a_copy_whose_effect_is_unclear_makes_its_row_unclear(kind: Kind) {
     let row = |tx: &mut Tx| find_held(tx, "c", 1);
     let row = store.read_here(row).unwrap().unwrap();
     assert_eq!((row.reason.as_str(), row.copies), ("unclear", 3));
-    assert_eq!((row.last_held_at - row.first_held_at).num_days(), 1, "what came later is no doubt");
+    assert_eq!(
+        (row.last_held_at - row.first_held_at).num_days(),
+        1,
+        "a later copy must not advance last_held_at"
+    );
     assert_eq!(database.number("SELECT sum(messages) FROM held_cause"), 1);
 }
 
-/// Or others would be suspected more whenever one ends the process.
-async fn suspects_are_taken_apart_and_few_at_a_time(kind: Kind) {
+/// Otherwise each crash caused by a poison message would also count against healthy messages.
+async fn suspected_poison_messages_are_leased_separately_in_small_batches(kind: Kind) {
     let (_database, store) = migrated(kind);
     let due = |number: u8| NewHeldMessage {
         hold_key: vec![number; 32],
@@ -427,12 +434,11 @@ async fn suspects_are_taken_apart_and_few_at_a_time(kind: Kind) {
     assert_eq!(sizes, [0, 14, 16, 30]);
 }
 
-fn all(lease: TimeDelta) -> Take<'static> {
+fn lease_request(lease: TimeDelta) -> Take<'static> {
     Take { consumer: "c", target: "t", from: None, limit: 100, lease, stops_at_dead: false }
 }
 
-/// Of two processes that both had a message, the first one's word does not end what the other is doing.
-async fn what_others_have_taken_meanwhile_is_theirs(kind: Kind) {
+async fn an_expired_lease_cannot_release_a_newer_lease(kind: Kind) {
     let (database, store) = migrated(kind);
     let key = match kind {
         Kind::Postgres => format!("'\\x{}'", "07".repeat(16)),
@@ -444,12 +450,15 @@ async fn what_others_have_taken_meanwhile_is_theirs(kind: Kind) {
     ));
     let take = |seconds: i64| {
         let lease = TimeDelta::seconds(seconds);
-        store.transact_here(|tx| take_outgoing(tx, all(lease), |_, _| true)).unwrap().messages
+        store
+            .transact_here(|tx| take_outgoing(tx, lease_request(lease), |_, _| true))
+            .unwrap()
+            .messages
     };
     let first = take(0);
     let other = take(60);
     assert_eq!((first.len(), other.len()), (1, 1));
-    let give_back = |lease: Lease, detail: Option<&str>| {
+    let release = |lease: Lease, detail: Option<&str>| {
         let pause = Some(TimeDelta::zero());
         let unsent = Unsent { key: [7; 16], lease, detail: detail.map(Into::into), pause };
         store.transact_here(|tx| settle_outgoing(tx, &[], std::slice::from_ref(&unsent))).unwrap();
@@ -458,12 +467,12 @@ async fn what_others_have_taken_meanwhile_is_theirs(kind: Kind) {
     // As if this process had written the row, and its lease had just ended.
     let written = Lease::EndsIn(TimeDelta::zero());
     for stale in [lease(&first), written] {
-        give_back(stale, None);
-        give_back(stale, Some("away"));
-        assert_eq!(take(60).len(), 0, "it is the other's");
+        release(stale, None);
+        release(stale, Some("away"));
+        assert_eq!(take(60).len(), 0, "the other process still has the lease");
     }
-    give_back(lease(&other), None);
-    give_back(written, Some("away"));
+    release(lease(&other), None);
+    release(written, Some("away"));
     assert_eq!(take(60).len(), 1);
 }
 
@@ -482,7 +491,7 @@ fn rows_read(tx: &mut Tx) -> QueryResult<f64> {
 
 const BACKLOG: i64 = 5_000;
 
-/// Of an ordering key with a long backlog, MariaDB would read all of it for each message.
+/// Without the index, MariaDB scans the ordering key's whole backlog for each message.
 #[test]
 fn the_message_before_another_is_found_by_index_on_mysql() {
     let (database, store) = migrated(Kind::Mysql);
@@ -495,7 +504,7 @@ fn the_message_before_another_is_found_by_index_on_mysql() {
     let lease = TimeDelta::seconds(60);
     let taken = store.transact_here(|tx| {
         let before = rows_read(tx)?;
-        let taken = take_outgoing(tx, all(lease), |_, _| true)?.messages;
+        let taken = take_outgoing(tx, lease_request(lease), |_, _| true)?.messages;
         Ok((taken, rows_read(tx)? - before))
     });
     let (taken, rows) = taken.unwrap();
@@ -503,9 +512,9 @@ fn the_message_before_another_is_found_by_index_on_mysql() {
     assert!(taken.len() == 100 && rows < BACKLOG as f64, "{rows} rows were read");
 }
 
-/// MariaDB would read all that is held, each second and for each set.
+/// Without the index, MariaDB scans all held messages every second and for every batch it holds.
 #[test]
-fn what_is_held_is_found_by_index_on_mysql() {
+fn held_messages_are_found_by_index_on_mysql() {
     let (database, store) = migrated(Kind::Mysql);
     database.batch(&format!(
         "INSERT INTO held_cause (id, consumer, event_type, reason, cause, messages, bytes, first_held_at, last_held_at)
@@ -526,7 +535,7 @@ fn what_is_held_is_found_by_index_on_mysql() {
     assert!(due.event_types.is_empty() && rows < BACKLOG as f64 / 2.0, "{rows} rows were read");
 }
 
-async fn a_connection_that_saw_a_panic_is_not_used_again(kind: Kind) {
+async fn a_connection_is_not_reused_after_a_panic(kind: Kind) {
     let database = Database::new(kind).with_accounts(1);
     let store = store_with(&database.url, 1);
     let result = store
@@ -540,9 +549,9 @@ async fn a_connection_that_saw_a_panic_is_not_used_again(kind: Kind) {
     assert_eq!(database.balance(1), 0);
 }
 
-/// A plan stays in use while the table grows, until there are statistics.
+/// A plan made for the empty table stays in use until the table is analyzed.
 #[test]
-fn postgres_finds_known_claims_by_index_from_the_first_on() {
+fn postgres_finds_claims_by_index_even_in_a_new_table() {
     #[derive(QueryableByName)]
     struct Line {
         #[diesel(sql_type = diesel::sql_types::Text, column_name = "QUERY PLAN")]
@@ -558,7 +567,7 @@ fn postgres_finds_known_claims_by_index_from_the_first_on() {
                WHERE statement LIKE 'SELECT event_key%FROM processed_event %'"#,
         )
         .get_result(tx)?;
-        // PostgreSQL 12 has the setting.
+        // plan_cache_mode exists only in PostgreSQL 12 and later.
         tx.batch_execute(
             "SELECT set_config(name, 'force_generic_plan', true) FROM pg_settings
              WHERE name = 'plan_cache_mode'",

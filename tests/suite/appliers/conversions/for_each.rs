@@ -4,7 +4,7 @@ use hapax::executor::Verdict;
 use hapax::store::HoldReason;
 
 use super::{body, config, database, deliver, executor};
-use crate::common::{Cut, Database, Kind, Wire, hapax, run, store_at, try_config};
+use crate::common::{Cut, Database, Kind, TcpProxy, hapax, run, store_at, try_config};
 
 crate::on_each_database!(
     elements_become_rows,
@@ -181,13 +181,13 @@ fn elements_take_no_round_trips_where_events_take_none() {
             continue;
         }
         let mut url: url::Url = database.url.parse().unwrap();
-        let wire = Wire::to(url.port().unwrap(), Cut::Never, 1);
-        url.set_port(Some(wire.port)).unwrap();
+        let proxy = TcpProxy::start(url.port().unwrap(), Cut::Never, 1);
+        url.set_port(Some(proxy.port)).unwrap();
         let executor = executor(&database, store_at(url.as_str()), ORDER);
         let [_, few, more] = [1, 2, 30].map(|count| {
-            let before = wire.round_trips();
+            let before = proxy.round_trips();
             assert_applied(&deliver(&executor, &orders(count * 10, &[many(count).as_str(); 4])));
-            wire.round_trips() - before
+            proxy.round_trips() - before
         });
         assert_eq!(few, more, "{kind:?}");
     }

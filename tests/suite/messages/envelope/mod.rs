@@ -9,7 +9,7 @@ use std::path::PathBuf;
 use hapax::emulator::Emulator;
 
 use crate::common::{
-    Database, Kind, Process, SECRET_ID, SECRET_KEY, client, emulator, hapax, run, until_tried,
+    Database, Kind, Process, SECRET_ID, SECRET_KEY, client, emulator, hapax, run, until_attempted,
 };
 
 /// The instant of all samples, in Beijing time.
@@ -71,7 +71,7 @@ impl Shop {
     /// Runs the service until it has processed the queue, and returns its log.
     async fn consume(&self, queue: &str) -> String {
         let service = self.start().await;
-        until_tried(&self.emulator, queue, &self.database).await;
+        until_attempted(&self.emulator, queue, &self.database).await;
         service.output()
     }
 

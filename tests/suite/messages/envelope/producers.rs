@@ -64,7 +64,7 @@ async fn the_recipes_store_the_right_rows_once(kind: Kind) {
         ("Arrays of events", "array.json", same, ("7, 8", "e-2")),
         ("Messages without an id", "no-id.txt", same, ("3|5, 3|5", "Msg-00000002")),
     ] {
-        // Its statement uses MySQL functions.
+        // The Debezium recipe uses MySQL functions.
         if title == "Debezium" && kind != Kind::Mysql {
             continue;
         }

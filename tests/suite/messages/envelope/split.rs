@@ -8,7 +8,7 @@ use hapax::{Config, Event, Service, Tx};
 use serde_json::{Value, json};
 
 use super::{Shop, queue};
-use crate::common::{Diary, Kind, block_on, eventually, left_in, until_applied, until_empty};
+use crate::common::{Kind, Recorder, block_on, eventually, left_in, until_applied, until_empty};
 
 crate::on_each_database!(
     held_elements_are_retried_corrected_and_discarded_one_by_one,
@@ -89,7 +89,7 @@ fn a_message_stays_in_the_queue_until_its_last_element_is_applied_on_postgres() 
         let shop = Shop::new(Kind::Postgres, &["q:visibility_timeout=120"], SCHEMA);
         shop.configure(&queue(&SPLIT.replace("../type", "/type"), "t", INSERT));
         let is_open = Arc::new(AtomicBool::new(false));
-        let (gate, diary) = (is_open.clone(), Diary::default());
+        let (gate, recorder) = (is_open.clone(), Recorder::default());
         let service = Service::new().on("slow", move |_: &mut Tx, _: &Event<Value>| {
             let start = std::time::Instant::now();
             while !gate.load(Ordering::SeqCst) && start.elapsed() < crate::common::DEADLINE {
@@ -98,15 +98,18 @@ fn a_message_stays_in_the_queue_until_its_last_element_is_applied_on_postgres() 
             Ok(())
         });
         let config = Config::load(&shop.file).unwrap();
-        let running = service.observe(diary.observer()).start(config).unwrap();
+        let running = service.observe(recorder.observer()).start(config).unwrap();
         shop.send("q", &[batch(1, json!([{"type": "t", "n": 1}, {"type": "slow"}]))]).await;
-        eventually("the first element is applied", || diary.count("applied") == 1).await;
+        eventually("the first element is applied", || recorder.count("applied") == 1).await;
         tokio::time::sleep(Duration::from_millis(300)).await;
         assert_eq!(left_in(&shop.emulator, "q"), 1);
         is_open.store(true, Ordering::SeqCst);
         until_empty(&shop.emulator, "q").await;
         running.drain().await;
-        assert_eq!(["applied", "deleted", "not deleted"].map(|kind| diary.count(kind)), [2, 1, 0]);
+        assert_eq!(
+            ["applied", "deleted", "not deleted"].map(|kind| recorder.count(kind)),
+            [2, 1, 0]
+        );
     });
 }
 

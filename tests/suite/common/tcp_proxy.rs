@@ -1,73 +1,69 @@
-//! A wire to a database that counts what goes to and fro, and can break around COMMIT.
-#![allow(dead_code)]
+//! A TCP proxy for a database that counts round trips and can disconnect around COMMIT.
 
 use std::io::{Read, Write};
 use std::net::{Shutdown, TcpListener, TcpStream};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
-/// What hapax sends to commit a batch, on either server; other transactions end differently.
+/// Fragments that identify the commit of a batch, on PostgreSQL and on MySQL.
 const COMMITS: [&[u8]; 2] = [
     b"the rules changed' ELSE '1' END AS integer); COMMIT",
     b"; DELETE FROM processed_event_open WHERE id = ",
 ];
 
-/// When the wire breaks.
+/// When the proxy cuts the connection.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Cut {
-    /// It does not break.
     Never,
     /// The server never sees the COMMIT.
     BeforeCommit,
-    /// The server commits; its answer is lost.
+    /// The server commits, but its response is lost.
     AfterCommit,
 }
 
-/// A relay on a loopback port that cuts every n-th commit.
-pub struct Wire {
+/// A proxy on a loopback port that cuts the connection at every n-th commit.
+pub struct TcpProxy {
     pub port: u16,
-    /// While it is, nothing comes through, and nobody is told.
-    is_silent: Arc<AtomicBool>,
+    is_stalled: Arc<AtomicBool>,
     cuts: Arc<AtomicUsize>,
     round_trips: Arc<AtomicUsize>,
 }
 
-impl Wire {
-    pub fn to(server_port: u16, cut: Cut, every: usize) -> Self {
-        Self::of(TcpListener::bind("127.0.0.1:0").unwrap(), server_port, cut, every)
+impl TcpProxy {
+    pub fn start(server_port: u16, cut: Cut, every: usize) -> Self {
+        Self::with_listener(TcpListener::bind("127.0.0.1:0").unwrap(), server_port, cut, every)
     }
 
-    pub fn of(listener: TcpListener, server_port: u16, cut: Cut, every: usize) -> Self {
+    pub fn with_listener(listener: TcpListener, server_port: u16, cut: Cut, every: usize) -> Self {
         let port = listener.local_addr().unwrap().port();
         let (commits, cuts) = (Arc::new(AtomicUsize::new(0)), Arc::new(AtomicUsize::new(0)));
         let round_trips = Arc::new(AtomicUsize::new(0));
         let (counted, trips) = (cuts.clone(), round_trips.clone());
-        let is_silent = Arc::new(AtomicBool::new(false));
-        let silence = is_silent.clone();
+        let is_stalled = Arc::new(AtomicBool::new(false));
+        let stalled = is_stalled.clone();
         std::thread::spawn(move || {
             for client in listener.incoming().map_while(Result::ok) {
                 let Ok(server) = TcpStream::connect(("127.0.0.1", server_port)) else { continue };
                 let (commits, cuts, trips) = (commits.clone(), counted.clone(), trips.clone());
-                let silence = silence.clone();
+                let stalled = stalled.clone();
                 std::thread::spawn(move || {
-                    relay(&client, &server, cut, every, &commits, &cuts, &trips, &silence);
+                    relay(&client, &server, cut, every, &commits, &cuts, &trips, &stalled);
                 });
             }
         });
-        Self { port, is_silent, cuts, round_trips }
+        Self { port, is_stalled, cuts, round_trips }
     }
 
-    /// Lets nothing through any more, or again what was held back, too.
-    pub fn be_silent(&self, is_silent: bool) {
-        self.is_silent.store(is_silent, Ordering::SeqCst);
+    /// While stalled, the proxy holds back all traffic but keeps connections open.
+    pub fn set_stalled(&self, is_stalled: bool) {
+        self.is_stalled.store(is_stalled, Ordering::SeqCst);
     }
 
-    /// How often it broke.
+    /// The number of connections cut so far.
     pub fn cuts(&self) -> usize {
         self.cuts.load(Ordering::Relaxed)
     }
 
-    /// How often the client spoke after the server had.
     pub fn round_trips(&self) -> usize {
         self.round_trips.load(Ordering::SeqCst)
     }
@@ -82,21 +78,21 @@ fn relay(
     commits: &AtomicUsize,
     cuts: &AtomicUsize,
     round_trips: &AtomicUsize,
-    is_silent: &AtomicBool,
+    is_stalled: &AtomicBool,
 ) {
-    let until_heard = || {
-        while is_silent.load(Ordering::SeqCst) {
+    let wait_while_stalled = || {
+        while is_stalled.load(Ordering::SeqCst) {
             std::thread::sleep(std::time::Duration::from_millis(10));
         }
     };
     let is_cut = AtomicUsize::new(0);
-    let has_answered = AtomicBool::new(true);
+    let has_responded = AtomicBool::new(true);
     std::thread::scope(|scope| {
         scope.spawn(|| {
             let mut buffer = [0; 1 << 16];
             while let Ok(size @ 1..) = (&*server).read(&mut buffer) {
-                until_heard();
-                has_answered.store(true, Ordering::SeqCst);
+                wait_while_stalled();
+                has_responded.store(true, Ordering::SeqCst);
                 if is_cut.load(Ordering::SeqCst) == 1
                     || (&*client).write_all(&buffer[..size]).is_err()
                 {
@@ -107,9 +103,9 @@ fn relay(
         });
         let mut buffer = [0; 1 << 16];
         while let Ok(size @ 1..) = (&*client).read(&mut buffer) {
-            until_heard();
+            wait_while_stalled();
             let chunk = &buffer[..size];
-            if has_answered.swap(false, Ordering::SeqCst) {
+            if has_responded.swap(false, Ordering::SeqCst) {
                 round_trips.fetch_add(1, Ordering::SeqCst);
             }
             let is_commit = COMMITS
