@@ -1,5 +1,5 @@
-//! What the documents say is so: the tutorial's commands print what it shows, each configuration can be read, and pages in
-//! two languages say the same.
+//! Checks the documentation: tutorial output matches the program, configuration examples parse,
+//! and translations match the English pages.
 
 use std::path::Path;
 use std::process::Command;
@@ -10,8 +10,8 @@ use crate::common::{Database, Kind, Process, block_on, clean, eventually, free_p
 
 /// The English and Chinese names of all translated pages.
 fn translated_pages() -> Vec<(String, String)> {
-    let folder = std::fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("docs")).unwrap();
-    let names = folder.map(|file| format!("docs/{}", file.unwrap().file_name().display()));
+    let directory = std::fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("docs")).unwrap();
+    let names = directory.map(|file| format!("docs/{}", file.unwrap().file_name().display()));
     let chinese = names.filter(|name| name.contains(".zh-CN")).chain(["README.zh-CN.md".into()]);
     chinese.map(|name| (name.replace(".zh-CN", ""), name)).collect()
 }
@@ -20,34 +20,33 @@ fn read(name: &str) -> String {
     std::fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join(name)).unwrap()
 }
 
-/// Blocks of a language, with their comments; pictures have none.
+/// The fenced code blocks that have a language tag. Each starts with its tag.
 fn blocks(page: &str) -> Vec<&str> {
     let blocks = page.split("\n```").skip(1).step_by(2);
     blocks.filter(|block| !block.starts_with('\n')).collect()
 }
 
-/// Without comments, which are translated.
+/// Strips trailing comments, which are translated.
 fn code(block: &str) -> String {
     let comment = |line: &str| line.find(" # ").or_else(|| line.find(" // ")).unwrap_or(line.len());
     let lines = block.lines().map(|line| line[..comment(line)].trim_end());
     lines.collect::<Vec<_>>().join("\n")
 }
 
-/// Their commands, configurations and code are equal, and so is the number of their headings. Whoever changes one page finds
-/// out here that there is another.
+/// Compares code blocks and heading counts, to catch a page edited without its translation.
 #[test]
-fn pages_in_two_languages_say_the_same() {
+fn translations_match_the_english_pages() {
     for (english, chinese) in translated_pages() {
-        let (one, other) = (read(&english), read(&chinese));
+        let (original, translation) = (read(&english), read(&chinese));
         let codes = |page: &str| blocks(page).into_iter().map(code).collect::<Vec<_>>();
-        assert_eq!(codes(&one), codes(&other), "{english} and {chinese}");
+        assert_eq!(codes(&original), codes(&translation), "{english} and {chinese}");
         let headings = |page: &str| page.lines().filter(|line| line.starts_with("## ")).count();
-        assert_eq!(headings(&one), headings(&other), "{english} and {chinese}");
+        assert_eq!(headings(&original), headings(&translation), "{english} and {chinese}");
     }
 }
 
-/// What a part of a configuration leaves out is added.
-fn completed(part: &str) -> String {
+/// Adds the required keys that a configuration fragment omits.
+fn complete_config(part: &str) -> String {
     let mut text = match part {
         _ if part.starts_with("sql =") => format!("[[applier]]\nevent_type = \"x\"\n{part}"),
         _ if part.starts_with("[applier.") => format!(
@@ -56,22 +55,22 @@ fn completed(part: &str) -> String {
         ),
         _ => part.to_owned(),
     };
-    for (table, usual) in [
+    for (table, defaults) in [
         ("[[queue]]", "name = \"orders\"\nendpoint = \"http://127.0.0.1:1\""),
         ("[database]", "url = \"postgres://app@127.0.0.1/app\""),
         ("[credentials]", "secret_id = \"id\"\nsecret_key = \"key\""),
     ] {
         if !part.contains(table) {
-            text.push_str(&format!("\n{table}\n{usual}\n"));
+            text.push_str(&format!("\n{table}\n{defaults}\n"));
         }
     }
     if text.starts_with("consumer =") { text } else { format!("consumer = \"service\"\n{text}") }
 }
 
 #[test]
-fn each_configuration_in_the_documents_can_be_read() {
-    let folder = std::fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("docs")).unwrap();
-    let names = folder.map(|file| format!("docs/{}", file.unwrap().file_name().display()));
+fn configuration_examples_parse() {
+    let directory = std::fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("docs")).unwrap();
+    let names = directory.map(|file| format!("docs/{}", file.unwrap().file_name().display()));
     let mut count = 0;
     for name in names.filter(|name| name.ends_with(".md")).chain(["README.md".to_owned()]) {
         let page = read(&name);
@@ -83,17 +82,17 @@ fn each_configuration_in_the_documents_can_be_read() {
                     if is_url { "postgres://app@127.0.0.1/app" } else { "0123456789abcdef" }.into(),
                 )
             };
-            let read = Config::parse(Path::new("hapax.toml"), &completed(part), variable);
+            let read = Config::parse(Path::new("hapax.toml"), &complete_config(part), variable);
             assert!(read.is_ok(), "{name}: {part}\n{}", read.unwrap_err());
             count += 1;
         }
     }
-    assert!(count > 15, "the documents had more: {count}");
+    assert!(count > 15, "found only {count} configuration examples");
 }
 
-crate::on_each_database!(each_column_is_documented_and_nothing_else,);
+crate::on_each_database!(documented_columns_match_the_schema,);
 
-async fn each_column_is_documented_and_nothing_else(kind: Kind) {
+async fn documented_columns_match_the_schema(kind: Kind) {
     let database = Database::new(kind);
     database.store().run_alone(hapax::store::migrate).unwrap().unwrap();
     let columns = match kind {
@@ -110,69 +109,74 @@ async fn each_column_is_documented_and_nothing_else(kind: Kind) {
              WHERE table_schema = DATABASE() AND table_name NOT LIKE '!_!_%' ESCAPE '!'"
         }
     };
-    let there = database.texts(columns);
+    let actual = database.texts(columns);
     let page = read("docs/tables.md");
     let mut documented = Vec::new();
     for part in page.split("\n## ").skip(1) {
         let (table, text) = part.split_once('\n').unwrap();
-        let is_elsewhere = |text: &str| match kind {
+        let is_for_other_backend = |text: &str| match kind {
             Kind::Mysql => false,
-            Kind::Postgres => text.contains("not on PostgreSQL") || text.contains("MariaDB alone"),
-            Kind::Sqlite => text.contains("MariaDB alone"),
+            Kind::Postgres => text.contains("not on PostgreSQL") || text.contains("MariaDB only"),
+            Kind::Sqlite => text.contains("MariaDB only"),
         };
-        let rows = text.lines().filter(|line| line.starts_with("| `") && !is_elsewhere(line));
+        let rows =
+            text.lines().filter(|line| line.starts_with("| `") && !is_for_other_backend(line));
         let names =
             rows.filter_map(|line| line.split('|').nth(1)).flat_map(|names| names.split(','));
         let names = names.map(|name| format!("{table}.{}", name.trim().trim_matches('`')));
-        documented.extend(names.filter(|_| !is_elsewhere(text.lines().nth(1).unwrap())));
+        documented.extend(names.filter(|_| !is_for_other_backend(text.lines().nth(1).unwrap())));
     }
-    let missing: Vec<_> = there.iter().filter(|column| !documented.contains(column)).collect();
-    let gone: Vec<_> = documented.iter().filter(|column| !there.contains(column)).collect();
-    assert!(missing.is_empty() && gone.is_empty(), "missing: {missing:?}, gone: {gone:?}");
+    let missing: Vec<_> = actual.iter().filter(|column| !documented.contains(column)).collect();
+    let obsolete: Vec<_> = documented.iter().filter(|column| !actual.contains(column)).collect();
+    assert!(
+        missing.is_empty() && obsolete.is_empty(),
+        "missing: {missing:?}, obsolete: {obsolete:?}"
+    );
 }
 
-/// Whether the lines come in this order; `…` stands for anything.
-fn assert_says(output: &str, expected: &str) {
+/// Asserts that the expected lines appear in order. `…` matches any text.
+fn assert_output_matches(output: &str, expected: &str) {
     let mut rest = output;
     for piece in expected.lines().flat_map(|line| line.split('…')).map(str::trim) {
         match rest.find(piece) {
-            Some(place) => rest = &rest[place + piece.len()..],
-            None => panic!("{piece:?} does not come next in:\n{output}"),
+            Some(offset) => rest = &rest[offset + piece.len()..],
+            None => panic!("{piece:?} is missing or out of order in:\n{output}"),
         }
     }
 }
 
 #[test]
-fn the_tutorial_does_what_it_says() {
+fn tutorial_output_matches() {
     let tutorial = read("docs/tutorial.md");
-    play(tutorial.split_once("## A real queue").unwrap().0);
+    follow_page(tutorial.split_once("## Connect a real queue").unwrap().0);
 }
 
 #[test]
-fn the_readme_leads_to_an_own_event() {
+fn readme_quick_start_works() {
     let readme = read("README.md");
-    let (_, page) = readme.split_once("## An own event in five minutes").unwrap();
-    play(page.split_once("## A real queue").unwrap().0);
+    let (_, page) = readme.split_once("## Apply your first event").unwrap();
+    follow_page(page.split_once("## Connect a real queue").unwrap().0);
 }
 
-/// Does what a page says, in a new folder: runs its commands, adds its configurations, and compares what it shows.
-fn play(page: &str) {
-    let folder = tempfile::tempdir().unwrap();
-    let programs = Path::new(env!("CARGO_BIN_EXE_hapax")).parent().unwrap();
-    let path = format!("{}:{}", programs.display(), std::env::var("PATH").unwrap());
-    let configuration = folder.path().join("hapax.toml");
+/// Follows a page in a temporary directory: runs `sh` blocks, appends `toml` blocks to the
+/// configuration, and compares `text` blocks with the last output.
+fn follow_page(page: &str) {
+    let directory = tempfile::tempdir().unwrap();
+    let bin_dir = Path::new(env!("CARGO_BIN_EXE_hapax")).parent().unwrap();
+    let path = format!("{}:{}", bin_dir.display(), std::env::var("PATH").unwrap());
+    let configuration = directory.path().join("hapax.toml");
     let dev = |file: &str| {
         let mut command = hapax();
-        command.args(["dev", "--config", file]).current_dir(folder.path());
+        command.args(["dev", "--config", file]).current_dir(directory.path());
         Process::start(command)
     };
     block_on(async {
-        // The port of the configuration that it writes may be in use here.
+        // Generate the configuration first, to replace its default port with a free one.
         let first = dev("first.toml");
-        eventually("it is written", || folder.path().join("app.db").exists()).await;
+        eventually("hapax dev creates app.db", || directory.path().join("app.db").exists()).await;
         first.until_says("wrote first.toml").await;
         drop(first);
-        let written = std::fs::read_to_string(folder.path().join("first.toml")).unwrap();
+        let written = std::fs::read_to_string(directory.path().join("first.toml")).unwrap();
         std::fs::write(&configuration, written.replace("19324", &free_port().to_string())).unwrap();
         let (mut running, mut output): (Option<Process>, _) = (None, String::new());
         for block in blocks(page) {
@@ -181,7 +185,7 @@ fn play(page: &str) {
                     let before = std::fs::read_to_string(&configuration).unwrap();
                     std::fs::write(&configuration, format!("{before}\n{text}")).unwrap();
                 }
-                // How it is installed, the first time.
+                // Start or restart the service, skipping the block's setup commands.
                 ("sh", commands) if commands.ends_with("hapax dev") => {
                     if let Some(mut last) = running.take() {
                         last.signal("-INT");
@@ -192,29 +196,29 @@ fn play(page: &str) {
                     running = Some(service);
                 }
                 ("sh", commands) => {
-                    // A reader takes longer to look than an event to be applied; a test does not.
+                    // Retry, because `inspect` can run before the event has been applied.
                     eventually("the commands succeed", || {
                         let mut shell = clean(Command::new("bash"));
                         shell.args(["-ec", &format!("exec 2>&1\n{commands}")]);
-                        let (code, said, _) =
-                            run(shell.current_dir(folder.path()).env("PATH", &path));
-                        output = said;
+                        let (code, stdout, _) =
+                            run(shell.current_dir(directory.path()).env("PATH", &path));
+                        output = stdout;
                         code == 0
                     })
                     .await;
                 }
-                ("text", expected) => assert_says(&output, expected),
-                (language, _) => panic!("what is {language}?"),
+                ("text", expected) => assert_output_matches(&output, expected),
+                (language, _) => panic!("unsupported code block language: {language}"),
             }
         }
     });
 }
 
-/// The keys that a table may have, as the error about another one tells them.
+/// A table's valid keys, taken from the error message for an unknown key.
 fn keys(table: &str) -> Vec<String> {
     let text = match table {
-        "" => completed("nonsense = 1"),
-        _ => completed(&format!("{table}\nnonsense = 1")),
+        "" => complete_config("nonsense = 1"),
+        _ => complete_config(&format!("{table}\nnonsense = 1")),
     };
     let error = Config::parse(Path::new("hapax.toml"), &text, |_| None).unwrap_err().to_string();
     let known = error.lines().find(|line| line.contains("nonsense")).unwrap();
