@@ -8,10 +8,16 @@ import matplotlib.pyplot as plt  # noqa: E402
 
 OWN, OTHERS = "#1f6f8b", "#b8b8b8"
 BASELINE = {"postgres": "pgbench", "mysql": "mysql one by one", "sqlite": "sqlite one by one"}
-NAMES = {"pgbench": "pgbench, one transaction an event", "python": "Python consumer (psycopg 3, official SDK)",
-         "node": "Node consumer (pg)", "mysql one by one": "MariaDB, one transaction an event",
-         "sqlite one by one": "SQLite, one transaction an event"}
+NAMES = {"pgbench": "pgbench, one transaction per event", "python": "Python consumer (psycopg 3, official SDK)",
+         "node": "Node consumer (pg)", "mysql one by one": "MariaDB, one transaction per event",
+         "sqlite one by one": "SQLite, one transaction per event"}
 DATABASES = {"postgres": "PostgreSQL", "mysql": "MariaDB", "sqlite": "SQLite"}
+# Display names for scenario keys in results.json.
+LABELS = {"to a queue": "queue", "to HTTP": "HTTP",
+          "to a queue, beside an old snapshot": "queue, with a long-running snapshot open",
+          "to a queue, after a million others": "queue, with a million messages pending",
+          "nobody": "none", "the page, every second": "admin UI, loaded every second",
+          "traces of 1 %": "tracing, 1 % sampled", "traces of all": "tracing, 100 % sampled"}
 
 
 def name_of(key):
@@ -20,7 +26,7 @@ def name_of(key):
     if key.startswith("pgbench, "):
         return f"{NAMES['pgbench']}, {key.removeprefix('pgbench, ')}"
     backend, rest = key.split(" ", 1)
-    rest = rest.replace("rust", "applier in Rust", 1)
+    rest = rest.replace("rust", "Rust applier", 1)
     return f"hapax, {DATABASES[backend]}, {rest}"
 
 
@@ -29,7 +35,7 @@ def number(value):
 
 
 def throughput(found):
-    lines = ["| what | deliveries/s | of the baseline | service CPU a delivery | peak memory | events a transaction |",
+    lines = ["| scenario | deliveries/s | ratio to baseline | hapax CPU per delivery | peak memory | events per transaction |",
              "|---|--:|--:|--:|--:|--:|"]
     for key, result in found.items():
         backend = key.replace(",", "").split(" ")[0]
@@ -47,21 +53,21 @@ def ratios(found):
     wanted = [("PostgreSQL : best pgbench", "postgres sql", "pgbench", "≥ 5"),
               ("… 1 ms away", "postgres sql, 1 ms away", "pgbench, 1 ms away", "≥ 10"),
               ("… 5 ms away", "postgres sql, 5 ms away", "pgbench, 5 ms away", "≥ 10"),
-              ("… a set by :batch", "postgres :batch", "pgbench", "≥ 7"),
+              ("… with :batch", "postgres :batch", "pgbench", "≥ 7"),
               ("PostgreSQL : Python consumer", "postgres sql", "python", "≥ 10"),
               ("PostgreSQL : Node consumer", "postgres sql", "node", ""),
-              ("PostgreSQL, applier in Rust : best pgbench", "postgres rust", "pgbench", "≥ 1.5"),
-              ("MariaDB : one transaction an event", "mysql sql", "mysql one by one", "≥ 6"),
-              ("SQLite : one transaction an event", "sqlite sql", "sqlite one by one", "≥ 4")]
+              ("PostgreSQL, Rust applier : best pgbench", "postgres rust", "pgbench", "≥ 1.5"),
+              ("MariaDB : one transaction per event", "mysql sql", "mysql one by one", "≥ 6"),
+              ("SQLite : one transaction per event", "sqlite sql", "sqlite one by one", "≥ 4")]
     for backend, aim in (("postgres", "≥ 0.85"), ("mysql", "≥ 0.8"), ("sqlite", "")):
         key = f"{backend} sql"
-        wanted.append((f"{DATABASES[backend]}: hot account : at random", f"{key}, hot account", key, aim))
-    lines = ["| ratio | aim | measured |", "|---|---|--:|"]
+        wanted.append((f"{DATABASES[backend]}: hot account : random accounts", f"{key}, hot account", key, aim))
+    lines = ["| ratio | target | measured |", "|---|---|--:|"]
     return lines + [f"| {text} | {aim} | {rate(one) / rate(other):.2f} |" for text, one, other, aim in wanted]
 
 
 def copies(found):
-    lines = ["| what | without, deliveries/s | 30 % duplicates | ratio (aim ≥ 1) |", "|---|--:|--:|--:|"]
+    lines = ["| scenario | deliveries/s, no duplicates | 30 % duplicates | ratio (target ≥ 1) |", "|---|--:|--:|--:|"]
     for key in (key for key in found if "," not in key):
         without, beside = found[key]["per_second"], found[f"{key}, 30 % duplicates"]["per_second"]
         lines.append(f"| {name_of(key)} | {number(without)} | {number(beside)} | {beside / without:.2f} |")
@@ -73,25 +79,25 @@ def milliseconds(part):
 
 
 def latency(found):
-    lines = [f"A producer on the same machine that sends as fast as it can gets {number(found['sustained_per_second'])} "
-             "events/s through. At parts of that:", "",
+    lines = [f"With a producer on the same machine, the maximum sustained rate is {number(found['sustained_per_second'])} "
+             "events/s. The table shows latency at fractions of that rate.", "",
              "| load | send to commit, ms: p50 | p99 | commit to delete, ms: p50 | p99 |", "|---|--:|--:|--:|--:|"]
     for part, times in found["at"].items():
         lines.append(f"| {part} % | {milliseconds(times['send_to_commit_micros'])} "
                      f"| {milliseconds(times['commit_to_delete_micros'])} |")
     alone, bare = found["lone"]["send_to_commit_micros"], found["lone"]["bare_micros"]
-    return lines + ["", f"A lone event is committed {alone['p50'] / 1000:.2f} ms (p50; p99 {alone['p99'] / 1000:.2f} ms) after "
-                    f"it is sent; the bare round trips that it needs (SendMessage, the answer to a waiting poll, one transaction) "
+    return lines + ["", f"A single event is committed {alone['p50'] / 1000:.2f} ms (p50; p99 {alone['p99'] / 1000:.2f} ms) after "
+                    f"it is sent. Without hapax, the same round trips (SendMessage, a poll response and one transaction) "
                     f"take {bare['p50'] / 1000:.2f} ms (p99 {bare['p99'] / 1000:.2f} ms): a ratio of "
                     f"{alone['p50'] / bare['p50']:.2f}.", "",
-                    f"Idle, the service takes {found['idle']['percent_of_a_core']:.2f} % of a core and "
+                    f"When idle, hapax uses {found['idle']['percent_of_a_core']:.2f} % of a core and "
                     f"{found['idle']['memory_mib']:.0f} MiB."]
 
 
 def claims(found):
-    lines = ["With claims in the table, and ids that are random (UUID version 4). The first round after a checkpoint counts "
-             "apart: each page that it touches is written whole.", "",
-             "| database | claims before | first round, events/s | later rounds | bytes a claim |", "|---|--:|--:|--:|--:|"]
+    lines = ["The next table varies the number of stored claims, with random ids (UUID version 4). The first round after a "
+             "checkpoint is listed separately because it causes full-page writes.", "",
+             "| database | stored claims | first round, events/s | later rounds | bytes per claim |", "|---|--:|--:|--:|--:|"]
     for backend, results in found.items():
         lines += [f"| {DATABASES[backend]} | {number(result['before'])} | {number(result['first'])} "
                   f"| {number(result['later'])} | {number(result['bytes'])} |" for result in results]
@@ -109,34 +115,34 @@ def growth(found):
 
 def backlog(found):
     memory = found["memory_mib"]
-    return [f"A backlog of {number(found['messages'])} messages is worked off at {number(found['per_second'])} events/s. "
-            "Memory of the service after a part of it:", "",
-            "| part | " + " | ".join(memory) + " |", "|---|" + "--:|" * len(memory),
+    return [f"A backlog of {number(found['messages'])} messages is processed at {number(found['per_second'])} events/s. "
+            "Memory use as the backlog is processed:", "",
+            "| progress | " + " | ".join(memory) + " |", "|---|" + "--:|" * len(memory),
             "| MiB | " + " | ".join(f"{value:.0f}" for value in memory.values()) + " |", ""]
 
 
 def outbox(found):
     alone = found["without"]["per_second"]
-    lines = ["Each event also sends a message, written in its transaction.", "",
-             "| to | events applied a second | of those without | messages sent a second |", "|---|--:|--:|--:|",
-             f"| nobody | {number(alone)} | | |"]
+    lines = ["Each event also writes one outbox message in its transaction.", "",
+             "| target | events applied/s | ratio to no outbox | messages sent/s |", "|---|--:|--:|--:|",
+             f"| none | {number(alone)} | | |"]
     for name, result in found.items():
         if name != "without":
-            lines.append(f"| {name.removeprefix('to ')} | {number(result['per_second'])} | {result['per_second'] / alone:.2f} "
+            lines.append(f"| {LABELS.get(name, name)} | {number(result['per_second'])} | {result['per_second'] / alone:.2f} "
                          f"| {number(result['sent_per_second'])} |")
     return lines
 
 
 def watched(found):
-    lines = [f"Each page with {number(found['held'])} messages held; milliseconds of the first answer, and of the longest of five "
-             "after it:", "", "| page | " + " | ".join(f"{DATABASES[backend]}: first | longest" for backend in found["pages"]) + " |",
+    lines = [f"Response times in milliseconds with {number(found['held'])} held messages, for the first request and the slowest "
+             "of the next five:", "", "| page | " + " | ".join(f"{DATABASES[backend]}: first | slowest" for backend in found["pages"]) + " |",
              "|---|" + "--:|--:|" * len(found["pages"])]
     for page in next(iter(found["pages"].values())):
         times = [result[page][which] for result in found["pages"].values() for which in ("first", "longest")]
         lines.append(f"| `{page.replace('{middle}', 'N')}` | " + " | ".join(number(time) for time in times) + " |")
     rates = {name: result["per_second"] for name, result in found["throughput"].items()}
-    lines += ["", "Throughput while somebody looks (PostgreSQL):", "", "| what looks | events/s | of those without |", "|---|--:|--:|"]
-    return lines + [f"| {name} | {number(rate)} | {rate / rates['nobody']:.2f} |" for name, rate in rates.items()]
+    lines += ["", "Throughput with monitoring enabled (PostgreSQL):", "", "| monitoring | events/s | ratio to none |", "|---|--:|--:|"]
+    return lines + [f"| {LABELS.get(name, name)} | {number(rate)} | {rate / rates['nobody']:.2f} |" for name, rate in rates.items()]
 
 
 def plot_throughput(found, folder):
@@ -146,7 +152,7 @@ def plot_throughput(found, folder):
     colours = [OWN if name_of(key).startswith("hapax") else OTHERS for key in keys]
     bars = axes.barh([name_of(key) for key in keys], rates, color=colours)
     axes.bar_label(bars, [number(rate) for rate in rates], padding=3)
-    axes.set_xlabel("events a second, durable commits")
+    axes.set_xlabel("events per second, durable commits")
     axes.xaxis.set_major_formatter("{x:,.0f}")
     axes.margins(x=0.12)
     save(figure, folder / "throughput.svg")
@@ -161,29 +167,30 @@ def save(figure, file):
 def write(found, folder):
     machine = found["machine"]
     lines = ["# Benchmarks", "",
-             f"Made by `benches/run` on {machine['date']}: {machine['cores']} cores ({machine['processor']}), "
-             f"{', '.join(machine['versions'])}. Everything (queue, service, database, producer) shares these cores; commits are "
-             "durable. Absolute figures say little, ratios within a run more. Medians of the rounds. "
-             "Parts can be run one by one; what is compared is from one run.", ""]
+             f"Measured with `benches/run` on {machine['date']}: {machine['cores']} cores ({machine['processor']}), "
+             f"{', '.join(machine['versions'])}. The emulated queue, hapax, the database and the producer share these cores. Commits are "
+             "durable. Each figure is the median of several rounds. Ratios are more reliable than absolute figures. "
+             "Sections can come from separate runs, so compare figures only within a table.", ""]
     if "throughput" in found:
-        lines += ["## Throughput", "", "![events a second](throughput.svg)", "",
-                  "A backlog of events is worked off; each adds points to one of 10,000 accounts (bodies of 200 bytes).", "",
+        lines += ["## Throughput", "", "![events per second](throughput.svg)", "",
+                  "Each scenario processes a backlog of 200-byte events. An event adds points to one of 10,000 accounts. "
+                  "*Hot account* sends every event to the same account. *1 ms away* adds 1 ms to each database round trip.", "",
                   *throughput(found["throughput"]), "", *ratios(found["throughput"]), ""]
         plot_throughput(found["throughput"], folder)
     if "duplicates" in found:
-        lines += ["### Duplicates", "", "30 % of the deliveries are copies of one of the 1,000 messages before; measured beside the same without.", "",
+        lines += ["### Duplicates", "", "30 % of the deliveries repeat one of the previous 1,000 messages.", "",
                   *copies(found["duplicates"]), ""]
     if "latency" in found:
         lines += ["## Latency (PostgreSQL)", "", *latency(found["latency"]), ""]
     if "growth" in found:
-        lines += ["## How it grows (PostgreSQL, but where others are named)", "", *growth(found["growth"])]
+        lines += ["## Scaling (PostgreSQL unless noted)", "", *growth(found["growth"])]
     if "outbox" in found:
-        lines += ["## Messages to others (PostgreSQL)", "", *outbox(found["outbox"]), ""]
+        lines += ["## Outbox (PostgreSQL)", "", *outbox(found["outbox"]), ""]
     if "watched" in found:
-        lines += ["## Who looks", "", *watched(found["watched"]), ""]
+        lines += ["## Admin UI and tracing", "", *watched(found["watched"]), ""]
     if "backlog" in found:
         lines += backlog(found["backlog"])
     if "micro" in found:
-        lines += ["## Pieces (criterion)", "", "| what | time |", "|---|--:|"]
+        lines += ["## Microbenchmarks (criterion)", "", "| benchmark | time |", "|---|--:|"]
         lines += [f"| {name.replace('/', ', ')} | {nanos / 1000:,.2f} µs |" for name, nanos in found["micro"].items()]
     (folder / "README.md").write_text("\n".join(lines).rstrip() + "\n")

@@ -1,5 +1,5 @@
 # docker build -f deploy/Dockerfile -t hapax .
-# Both stages have the same Debian: the binary links its C library and MariaDB's client.
+# Both stages use the same Debian release because the binary links libc and the MariaDB client.
 FROM rust:1.95-slim-trixie AS build
 RUN apt-get update \
     && apt-get install -y --no-install-recommends libmariadb-dev make perl pkg-config \
@@ -14,7 +14,7 @@ RUN apt-get update \
     && rm -rf /var/lib/apt/lists/* \
     && install -d -o 10001 -g 10001 -m 750 /var/lib/hapax
 COPY --from=build /hapax/target/release/hapax /usr/bin/hapax
-# A number, so that Kubernetes can see that it is not root.
+# A numeric id lets Kubernetes verify runAsNonRoot.
 USER 10001:10001
 WORKDIR /var/lib/hapax
 VOLUME /var/lib/hapax

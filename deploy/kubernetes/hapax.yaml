@@ -1,5 +1,5 @@
-# Fill in what is marked FILL IN, then: kubectl apply -n NAMESPACE -f hapax.yaml
-# `hapax check` says what is wrong with the configuration, and a started pod can be asked:
+# Set the values marked FILL IN, then run: kubectl apply -n NAMESPACE -f hapax.yaml
+# To check the configuration in a running pod:
 #   kubectl exec deploy/hapax -- hapax --config /etc/hapax/hapax.toml check
 apiVersion: v1
 kind: ConfigMap
@@ -7,16 +7,17 @@ metadata:
   name: hapax
   labels: { app.kubernetes.io/name: hapax }
 data:
-  # It is read at the start, and when a secret in it changes. After a change: kubectl rollout restart deployment/hapax
+  # hapax reads this at startup and when a referenced secret file changes.
+  # After editing it, run: kubectl rollout restart deployment/hapax
   hapax.toml: |
-    consumer = "orders-service"             # FILL IN; later it has to stay the same
+    consumer = "orders-service"             # FILL IN; never change it afterwards
 
     [database]
     url = "postgres://hapax@postgres:5432/app?sslmode=require"      # FILL IN
     password = "${file:/run/secrets/hapax/database-password}"
 
     [credentials]
-    file = "/run/secrets/hapax/cmq.json"    # read anew when they are refused: new keys need no restart
+    file = "/run/secrets/hapax/cmq.json"    # reread when CMQ refuses the keys
 
     [[queue]]
     name = "orders"                         # FILL IN
@@ -31,7 +32,7 @@ data:
     listen = "0.0.0.0:9464"
     token = "${file:/run/secrets/hapax/admin-token}"
 ---
-# Where another tool makes your Secrets, take this one out: applied again, it would put these values back.
+# Remove this Secret if another tool manages it, or `kubectl apply` will overwrite its values.
 apiVersion: v1
 kind: Secret
 metadata:
@@ -39,7 +40,7 @@ metadata:
   labels: { app.kubernetes.io/name: hapax }
 stringData:
   database-password: FILL IN
-  # Prometheus and people need it, too. Make one with: openssl rand -hex 32
+  # Prometheus and operators use this token. Generate it with: openssl rand -hex 32
   admin-token: FILL IN
   cmq.json: |
     {"secret_id": "FILL IN", "secret_key": "FILL IN"}
@@ -50,19 +51,19 @@ metadata:
   name: hapax
   labels: { app.kubernetes.io/name: hapax }
 spec:
-  # As many as you like: each event is applied once. Only SQLite wants a single one, with a volume at /var/lib/hapax.
+  # Any number of replicas is safe. With SQLite, use one and mount a volume at /var/lib/hapax.
   replicas: 2
   selector:
     matchLabels: { app.kubernetes.io/name: hapax }
-  # The old pods go on until a new one is ready, so a wrong password or queue stops the update and not the work.
-  # A version that changes hapax's tables needs all pods stopped first: see docs/operating.md.
+  # Old pods run until a new one is ready, so a bad configuration stalls only the rollout.
+  # See docs/upgrading.md before changing the image version.
   strategy:
     rollingUpdate: { maxSurge: 1, maxUnavailable: 0 }
   template:
     metadata:
       labels: { app.kubernetes.io/name: hapax }
     spec:
-      # Longer than drain_timeout (30 s), or what was received would come again.
+      # Must exceed drain_timeout (30 s), so that in-flight messages can finish.
       terminationGracePeriodSeconds: 45
       automountServiceAccountToken: false
       securityContext:
@@ -82,20 +83,20 @@ spec:
           image: registry.example/hapax:0.1.0       # FILL IN
           ports:
             - { name: metrics, containerPort: 9464 }
-          # Fails only where a restart helps: without an answer. The database and the queues do not count.
+          # Fails only if hapax stops responding. A restart would not fix a database or queue outage.
           livenessProbe:
             httpGet: { path: /livez, port: metrics }
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 6
-          # No traffic depends on it, but an update does: it waits until a new pod has heard from its queues. The log has
-          # the reasons, as has /readyz for who brings the token.
+          # A rollout waits until the new pod has reached its queues. If the pod is not ready, read
+          # its log or request /readyz with the admin token.
           readinessProbe:
             httpGet: { path: /readyz, port: metrics }
             periodSeconds: 10
             timeoutSeconds: 5
-          # Memory: 64 MiB of bodies (max_memory_mib), answers that are being read, and connections. There is no limit
-          # for the processor: a throttled transaction would keep its locks for longer.
+          # Memory covers 64 MiB of bodies (max_memory_mib), response buffers and connections.
+          # There is no CPU limit, because a throttled transaction holds its locks longer.
           resources:
             requests: { cpu: 100m, memory: 256Mi }
             limits: { memory: 256Mi }
@@ -119,12 +120,12 @@ metadata:
   labels: { app.kubernetes.io/name: hapax }
 spec:
   selector: { app.kubernetes.io/name: hapax }
-  # Each pod has metrics of its own: let Prometheus find the endpoints, with the admin token, instead of asking this name.
+  # Metrics are per pod. Have Prometheus scrape each endpoint with the admin token.
   ports:
     - { name: metrics, port: 9464, targetPort: metrics }
-  # The page is needed most when a pod is not ready.
+  # Keeps the admin UI reachable when no pod is ready.
   publishNotReadyAddresses: true
-  # Each pod has logins of its own.
+  # A login session is valid on one pod only.
   sessionAffinity: ClientIP
 ---
 apiVersion: policy/v1
@@ -136,6 +137,6 @@ spec:
   maxUnavailable: 1
   selector:
     matchLabels: { app.kubernetes.io/name: hapax }
-  # While the database is away no pod is ready; nodes can be emptied all the same (mend the
-  # database first if it has been away for nearly as long as the queues keep messages).
+  # Allows node drains during a database outage, when no pod is ready. If the outage is nearing
+  # max_unacked, fix the database first: evicting a pod could lose its in-flight messages.
   unhealthyPodEvictionPolicy: AlwaysAllow
