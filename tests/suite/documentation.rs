@@ -222,9 +222,12 @@ fn keys(table: &str) -> Vec<String> {
     };
     let error = Config::parse(Path::new("hapax.toml"), &text, |_| None).unwrap_err().to_string();
     let known = error.lines().find(|line| line.contains("nonsense")).unwrap();
-    match known.split_once("expected ") {
-        Some((_, quoted)) => quoted.split('`').skip(1).step_by(2).map(str::to_owned).collect(),
-        None => known.split_once("there are ").unwrap().1.split(", ").map(str::to_owned).collect(),
+    let (_, list) = known.split_once("expected ").unwrap();
+    // serde quotes the keys; the error for the top-level table does not.
+    if list.contains('`') {
+        list.split('`').skip(1).step_by(2).map(str::to_owned).collect()
+    } else {
+        list.trim_start_matches("one of ").split(", ").map(str::to_owned).collect()
     }
 }
 
