@@ -1,6 +1,6 @@
-//! Carries claims over from the table of older versions, which was keyed by text, and the horizons with
-//! them. Each step is a transaction that takes rows out of the old table, so it can be interrupted at any
-//! time; the last one removes the table.
+//! Moves claims and horizons out of the text-keyed tables of earlier releases. Each step is a
+//! transaction that deletes the rows it has copied, so the move can be interrupted at any time. The
+//! last step drops the old tables.
 
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
@@ -9,23 +9,21 @@ use chrono::NaiveDateTime;
 use diesel::connection::SimpleConnection;
 use diesel::migration::Result as MigrationResult;
 use diesel::prelude::*;
-use diesel::result::{Error, QueryResult};
+use diesel::result::Error;
 
-use super::claim::{EventKey, NewClaim, claim, event_type_number, keep_payloads};
-use super::database::{DatedClaim, Frame};
-use super::databases::DbConnection;
-use super::event_type::forgetting_rules;
-use super::held::{HeldMessage, count_uncounted};
+use super::claim::{claim, keep_payloads};
+use super::connection::DbConnection;
+use super::held::{HeldMessage, assign_causes};
+use super::retention::forgetting_rules;
 use super::schema::{held_message as h, processed_event_type as t};
-use super::session::alone;
+use super::session::with_migration_lock;
+use super::types::{DatedClaim, EventKey, Frame, NewClaim, event_type_number};
 
-/// The old table's name since its successor exists.
+/// The name that a migration gave to the old claims table.
 pub const OLD_CLAIMS: &str = "processed_event_by_text";
-/// Claims that one step takes.
-const STEP_CLAIMS: i64 = 2_000;
-/// Held messages that one step counts; they have their bodies with them.
-const STEP_HELD: i64 = 200;
-/// Between two words on how far it is.
+const CLAIMS_PER_STEP: i64 = 2_000;
+/// Small, because held messages are loaded with their bodies.
+const HELD_PER_STEP: i64 = 200;
 const REPORT_INTERVAL: Duration = Duration::from_secs(10);
 
 diesel::table! {
@@ -68,46 +66,48 @@ struct OldClaim {
     payload: Option<String>,
 }
 
-/// Carries all over that is left; returns how many claims that were.
-///
-/// # Errors
-/// The database's.
+/// Moves all remaining data. Returns the number of claims moved.
 pub fn carry_over(connection: &mut DbConnection) -> MigrationResult<usize> {
-    while alone(connection, |connection| Ok(connection.transaction(count_held)?))? > 0 {}
+    while with_migration_lock(
+        connection,
+        |connection| Ok(connection.transaction(backfill_causes)?),
+    )? > 0
+    {}
     let (mut carried, mut reported_at) = (0, Instant::now());
     while connection.database().has_table(OLD_CLAIMS)? {
-        carried += alone(connection, |connection| Ok(connection.transaction(step)?))?;
+        carried += with_migration_lock(connection, |connection| Ok(connection.transaction(step)?))?;
         if reported_at.elapsed() > REPORT_INTERVAL {
-            tracing::info!(carried, "carrying claims over to the new table");
+            tracing::info!(carried, "moving claims to the new table");
             reported_at = Instant::now();
         }
     }
     Ok(carried)
 }
 
-/// Gives held messages of older versions their cause; returns how many.
-fn count_held(tx: &mut DbConnection) -> QueryResult<usize> {
+/// Assigns causes to one batch of messages held by earlier releases. Returns the batch size.
+fn backfill_causes(tx: &mut DbConnection) -> QueryResult<usize> {
     let consumers: Vec<String> =
         h::table.filter(h::cause.eq(0)).select(h::consumer).distinct().limit(1).load(tx)?;
     let Some(consumer) = consumers.first() else { return Ok(0) };
     let held: Vec<HeldMessage> = h::table
         .filter(h::consumer.eq(consumer))
         .filter(h::cause.eq(0))
-        .limit(STEP_HELD)
+        .limit(HELD_PER_STEP)
         .select(HeldMessage::as_select())
         .load(tx)?;
-    count_uncounted(tx, consumer, &held)?;
+    assign_causes(tx, consumer, &held)?;
     Ok(held.len())
 }
 
-/// Carries some claims over, or, when there are none left, what else there is; returns how many.
+/// Moves one batch of claims and returns its size. If no claims remain, moves the horizons and
+/// drops the old tables.
 fn step(tx: &mut DbConnection) -> QueryResult<usize> {
     if !tx.database().has_table(OLD_CLAIMS)? {
         return Ok(0);
     }
     let claims = carry_claims(tx)?;
     if claims == 0 {
-        // On MySQL the first DROP is committed by itself.
+        // MySQL commits each DROP implicitly, so an interrupted run may have done the first.
         if tx.database().has_table("horizon")? {
             carry_horizons(tx)?;
             tx.batch_execute("DROP TABLE horizon")?;
@@ -131,7 +131,7 @@ fn carry_horizons(tx: &mut DbConnection) -> QueryResult<()> {
 fn carry_claims(tx: &mut DbConnection) -> QueryResult<usize> {
     let old: Vec<OldClaim> = o::table
         .order((o::consumer, o::event_id))
-        .limit(STEP_CLAIMS)
+        .limit(CLAIMS_PER_STEP)
         .select(OldClaim::as_select())
         .load(tx)?;
     let Some(last) = old.last() else { return Ok(0) };
@@ -167,14 +167,14 @@ fn carry_claims(tx: &mut DbConnection) -> QueryResult<usize> {
         let (event_type, key) = (claim.event_type, claim.key);
         Some(DatedClaim { event_type, key, event_time: claim.event_time? })
     });
-    tx.database().date_claims(&dated.collect::<Vec<_>>())?;
+    tx.database().index_event_times(&dated.collect::<Vec<_>>())?;
     let payloads = old.iter().zip(&claims);
     let payloads = payloads.filter_map(|(row, claim)| Some((claim.key, row.payload.as_deref()?)));
     keep_payloads(tx, payloads)?;
-    let taken = o::table.filter(
+    let copied = o::table.filter(
         o::consumer
             .lt(&last.consumer)
             .or(o::consumer.eq(&last.consumer).and(o::event_id.le(&last.event_id))),
     );
-    diesel::delete(taken).execute(tx)
+    diesel::delete(copied).execute(tx)
 }

@@ -1,35 +1,29 @@
-//! What the tables say of an event.
+//! Collects everything that is stored about one event.
 
 use diesel::prelude::*;
-use diesel::result::QueryResult;
 
-use super::activity::{Action, AuditEntry, deeds_with};
-use super::claim::{EventKey, StoredClaim};
-use super::databases::DbConnection;
-use super::held::text::storable;
+use super::audit::{Action, AuditEntry, deeds_with};
+use super::connection::DbConnection;
 use super::held::{HeldBrief, HeldDecision, decisions};
 use super::schema::held_message as h;
+use super::text::storable;
+use super::types::{EventKey, StoredClaim};
 
-/// Held messages of an event that are told.
+/// Limits the held messages returned, because a faulty producer may give all events the same id.
+// RENAME MAX_HELD MAX_INSPECTED_HELD
 pub const MAX_HELD: usize = 50;
 
-/// All that the tables know of an event.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct EventRecord {
-    /// Its claim, if it was applied or settled; the digest is the event's own, not sealed.
+    /// Present if the event was applied or settled. The digest is unmasked.
     pub claim: Option<StoredClaim>,
-    /// Messages of it that are held: the first [`MAX_HELD`], for a producer can give all its events the same id.
+    /// The first [`MAX_INSPECTED_HELD`] held messages with this event id.
     pub held: Vec<HeldBrief>,
-    /// What was decided about messages of it.
     pub decisions: Vec<HeldDecision>,
-    /// When, by whom and why it was applied again.
+    // RENAME again reapplications
     pub again: Vec<AuditEntry>,
 }
 
-/// What is known of an event of `consumer`.
-///
-/// # Errors
-/// The database's.
 pub fn inspect(tx: &mut DbConnection, consumer: &str, event_id: &str) -> QueryResult<EventRecord> {
     let key = EventKey::new(consumer, event_id);
     let mut claim = tx.database().find_claim(&key)?;

@@ -6,66 +6,59 @@ use std::collections::HashSet;
 use diesel::connection::SimpleConnection;
 use diesel::migration::{Migration, MigrationSource, Result as MigrationResult};
 use diesel::prelude::*;
-use diesel::result::QueryResult;
 use diesel::sql_types::{Integer, Text};
 use diesel_migrations::{EmbeddedMigrations, MigrationHarness};
 
+use super::backend::rows::on_primary;
 use super::carry_over::{OLD_CLAIMS, carry_over};
-use super::databases::DbConnection;
+use super::connection::{DbConnection, MultiBackend};
 use super::pool::Store;
-use super::session::{alone, at_primary};
+use super::session::with_migration_lock;
 
-type Backend = <DbConnection as Connection>::Backend;
-
-/// Which of hapax's migrations were run. Diesel's own table is the user's: two histories in one would take each other's
-/// versions for done.
+/// The history of hapax's migrations. It is separate from diesel's table, so that hapax's versions
+/// cannot collide with the user's.
 const HISTORY: &str = "hapax_migration";
-/// Which of the user's were, by diesel and its command line.
-const USERS_HISTORY: &str = "__diesel_schema_migrations";
+/// The history of the user's migrations, shared with the diesel CLI.
+const USER_HISTORY: &str = "__diesel_schema_migrations";
 
 /// The table format in `hapax_tables`. Earlier releases refuse a higher number, so additive
 /// migrations leave it unchanged and are tracked only in the history.
 const TABLES_VERSION: i32 = 6;
 
-/// What [`migrate`] did.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct MigrationStatus {
     /// Names of the migrations that were applied now, oldest first.
     pub applied: Vec<String>,
-    /// Claims that were carried over from an older table.
+    /// The number of claims moved from the table of an earlier release.
     pub carried: usize,
 }
 
-/// How the tables are, compared with what this program knows.
+/// The version of hapax's tables relative to this build.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum TablesState {
-    /// As they are to be.
     UpToDate,
-    /// [`migrate`] has to bring them up to date.
+    /// [`migrate`] must run first.
     Old,
-    /// A newer program made them: what this one does with them would be wrong.
+    /// A newer release migrated the tables, so this build must not use them.
     Newer(i32),
 }
 
-/// Brings the tables up to date under a lock, so an instance that starts at the same time waits and then
-/// finds nothing to do. On MySQL each statement that creates a table commits; there the migrations are
-/// written so that they can be run again. Claims of an older table are carried over in steps; if it
-/// is interrupted, the next call goes on.
+/// Brings hapax's tables up to date. An instance that starts concurrently waits for the lock and
+/// then finds nothing to do. An interrupted call can be repeated: MySQL commits DDL implicitly, so
+/// its migrations are idempotent, and old claims are moved in resumable steps.
 ///
-/// # Errors
-/// The database refused a statement, for instance for want of the right to create tables; or a newer
-/// program made the tables.
+/// Fails if a newer release has migrated the tables.
 pub fn migrate(connection: &mut DbConnection) -> MigrationResult<MigrationStatus> {
     if let TablesState::Newer(version) = tables_state(connection)? {
         return Err(newer_tables(version).into());
     }
-    let applied = alone(connection, run_pending)?;
+    let applied = with_migration_lock(connection, run_pending)?;
     Ok(MigrationStatus { applied, carried: carry_over(connection)? })
 }
 
 fn run_pending(connection: &mut DbConnection) -> MigrationResult<Vec<String>> {
     let migrations = ordered(&connection.database().migrations())?;
-    begin_history(connection, &migrations)?;
+    create_history(connection, &migrations)?;
     let done = history(connection, HISTORY)?;
     let mut applied = Vec::new();
     for migration in migrations {
@@ -82,10 +75,11 @@ fn run_pending(connection: &mut DbConnection) -> MigrationResult<Vec<String>> {
     Ok(applied)
 }
 
-/// Takes hapax's versions out of diesel's table, in which they were before this one was there.
-fn begin_history(
+/// Creates the history table, and moves in the versions that earlier releases recorded in diesel's
+/// table.
+fn create_history(
     connection: &mut DbConnection,
-    migrations: &[Box<dyn Migration<Backend>>],
+    migrations: &[Box<dyn Migration<MultiBackend>>],
 ) -> MigrationResult<()> {
     if connection.database().has_table(HISTORY)? {
         return Ok(());
@@ -95,23 +89,23 @@ fn begin_history(
          CREATE TABLE {HISTORY}_new (version VARCHAR(50) NOT NULL PRIMARY KEY)"
     );
     connection.batch_execute(&create)?;
-    // It gets its name when it is filled: on MySQL each statement that changes tables is committed by itself.
+    // Renamed only once it is filled, because MySQL commits each DDL statement implicitly.
     let rename = format!("ALTER TABLE {HISTORY}_new RENAME TO {HISTORY}");
     if !connection.database().has_table("held_message")?
-        || !connection.database().has_table(USERS_HISTORY)?
+        || !connection.database().has_table(USER_HISTORY)?
     {
         return Ok(connection.batch_execute(&rename)?);
     }
     let versions = migrations.iter().map(|migration| format!("'{}'", migration.name().version()));
     let ours = format!("WHERE version IN ({})", versions.collect::<Vec<_>>().join(", "));
-    let fill = format!("INSERT INTO {HISTORY}_new SELECT version FROM {USERS_HISTORY} {ours}");
-    let forget = format!("DELETE FROM {USERS_HISTORY} {ours}");
-    Ok(connection.batch_execute(&format!("{fill}; {rename}; {forget}"))?)
+    let fill = format!("INSERT INTO {HISTORY}_new SELECT version FROM {USER_HISTORY} {ours}");
+    let delete = format!("DELETE FROM {USER_HISTORY} {ours}");
+    Ok(connection.batch_execute(&format!("{fill}; {rename}; {delete}"))?)
 }
 
-/// By version, as diesel runs them.
-fn ordered(source: &EmbeddedMigrations) -> MigrationResult<Vec<Box<dyn Migration<Backend>>>> {
-    let mut migrations = MigrationSource::<Backend>::migrations(source)?;
+/// Sorts by version, the order in which diesel runs migrations.
+fn ordered(source: &EmbeddedMigrations) -> MigrationResult<Vec<Box<dyn Migration<MultiBackend>>>> {
+    let mut migrations = MigrationSource::<MultiBackend>::migrations(source)?;
     migrations.sort_by_cached_key(|migration| migration.name().version().to_string());
     Ok(migrations)
 }
@@ -123,21 +117,20 @@ fn history(connection: &mut DbConnection, table: &str) -> QueryResult<HashSet<St
         version: String,
     }
     let sql = diesel::sql_query(format!("SELECT version FROM {table}"));
-    let rows: Vec<Row> = at_primary(connection, |connection| sql.load(connection))?;
+    let rows: Vec<Row> = on_primary(connection, |connection| sql.load(connection))?;
     Ok(rows.into_iter().map(|row| row.version).collect())
 }
 
-/// Names of the user's migrations that were not run yet, oldest first. Changes nothing.
-///
-/// # Errors
-/// The database's.
+/// The names of the user's pending migrations, oldest first. Read-only.
+// RENAME pending_of_user pending_user_migrations
 pub fn pending_of_user(
     connection: &mut DbConnection,
     migrations: &EmbeddedMigrations,
 ) -> MigrationResult<Vec<String>> {
-    let done = match connection.database().has_table(USERS_HISTORY)? {
-        true => history(connection, USERS_HISTORY)?,
-        false => HashSet::new(),
+    let done = if connection.database().has_table(USER_HISTORY)? {
+        history(connection, USER_HISTORY)?
+    } else {
+        HashSet::new()
     };
     let pending = ordered(migrations)?
         .into_iter()
@@ -145,11 +138,7 @@ pub fn pending_of_user(
     Ok(pending.map(|migration| migration.name().to_string()).collect())
 }
 
-/// Brings the user's own tables up to date, as diesel's command line does, under the same lock as hapax's. Returns the
-/// names of what was run.
-///
-/// # Errors
-/// As [`migrate`].
+/// Runs the user's pending migrations under the migration lock, and returns their names.
 pub fn migrate_user(
     store: &Store,
     migrations: &EmbeddedMigrations,
@@ -163,33 +152,34 @@ pub fn migrate_user(
         connection.run_pending_migrations(Borrowed(migrations))?;
         Ok(pending)
     };
-    // Another connection keeps the lock where it can, for some migrations must not be in a transaction.
-    store.run_alone(|connection| match store.kind().has_one_writer {
-        true => alone(connection, run),
-        false => alone(connection, |_| store.run_alone(run)?),
+    // Some migrations cannot run in a transaction, so a second connection holds the lock if the
+    // backend allows it.
+    store.run_alone(|connection| {
+        if store.kind().has_one_writer {
+            with_migration_lock(connection, run)
+        } else {
+            with_migration_lock(connection, |_| store.run_alone(run)?)
+        }
     })?
 }
 
 struct Borrowed<'a>(&'a EmbeddedMigrations);
 
-impl MigrationSource<Backend> for Borrowed<'_> {
-    fn migrations(&self) -> MigrationResult<Vec<Box<dyn Migration<Backend>>>> {
+impl MigrationSource<MultiBackend> for Borrowed<'_> {
+    fn migrations(&self) -> MigrationResult<Vec<Box<dyn Migration<MultiBackend>>>> {
         self.0.migrations()
     }
 }
 
-/// Why this program must not use the tables.
+/// The error message for [`TablesState::Newer`].
+// RENAME newer_tables newer_tables_message
 pub fn newer_tables(version: i32) -> String {
     format!(
-        "hapax's tables were made by a newer hapax (version {version}; this one knows \
-         {TABLES_VERSION}); use that one"
+        "hapax's tables were made by a newer hapax (table version {version}; this build supports \
+         {TABLES_VERSION}); upgrade hapax"
     )
 }
 
-/// How the tables are.
-///
-/// # Errors
-/// The database's.
 pub fn tables_state(connection: &mut DbConnection) -> QueryResult<TablesState> {
     if !connection.database().has_table("hapax_tables")?
         || !connection.database().has_table(HISTORY)?
@@ -198,7 +188,7 @@ pub fn tables_state(connection: &mut DbConnection) -> QueryResult<TablesState> {
         return Ok(TablesState::Old);
     }
     let sql = diesel::sql_query("SELECT version FROM hapax_tables");
-    let Version { version } = at_primary(connection, |connection| sql.get_result(connection))?;
+    let Version { version } = on_primary(connection, |connection| sql.get_result(connection))?;
     Ok(match version.cmp(&TABLES_VERSION) {
         Ordering::Less => TablesState::Old,
         Ordering::Equal if has_pending(connection)? => TablesState::Old,

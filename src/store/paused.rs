@@ -1,30 +1,28 @@
-//! What a person has paused. Every running instance sees it within a second or two.
+//! Operator pauses. Running instances notice a change within a second or two.
 
 use std::collections::BTreeMap;
 
 use chrono::NaiveDateTime;
 use diesel::prelude::*;
-use diesel::result::QueryResult;
 
-use super::activity::{Action, record_audit};
-use super::databases::DbConnection;
-use super::held::text::{Decoded, storable};
-use super::held::{Operator, forget_failures};
+use super::audit::{Action, record_audit};
+use super::connection::DbConnection;
+use super::held::{Operator, reset_retry_deadlines};
 use super::schema::hapax_paused as p;
+use super::text::{Decoded, storable};
 
-/// What can be paused.
 #[derive(Debug, Clone, PartialEq, Eq)]
+// RENAME Subject PauseSubject
 pub enum Subject {
-    /// A queue, by its name: it is not polled.
+    /// A paused queue is not polled.
     Queue(String),
-    /// An event type: its events are held untried.
+    /// Events of a paused type are held without an attempt.
     EventType(String),
-    /// A target, by its name: it gets no messages.
+    /// Nothing is sent to a paused target.
     Target(String),
 }
 
 impl Subject {
-    /// Its name, whatever it is.
     pub fn name(&self) -> &str {
         match self {
             Self::Queue(name) | Self::EventType(name) | Self::Target(name) => name,
@@ -33,7 +31,7 @@ impl Subject {
 }
 
 impl std::fmt::Display for Subject {
-    /// The column `subject`.
+    /// The format of the column `subject`.
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
             Self::Queue(name) => write!(f, "queue/{name}"),
@@ -56,15 +54,12 @@ impl std::str::FromStr for Subject {
     }
 }
 
-/// Pauses something; returns whether it was not paused yet.
-///
-/// # Errors
-/// The database's.
+/// Returns `false` if the subject was already paused.
 pub fn pause(
     tx: &mut DbConnection,
     consumer: &str,
     subject: &Subject,
-    person: Operator<'_>,
+    operator: Operator<'_>,
 ) -> QueryResult<bool> {
     let subject = subject.to_string();
     let key = (consumer, storable(tx, &subject)?);
@@ -76,39 +71,33 @@ pub fn pause(
         .values((
             p::consumer.eq(consumer),
             p::subject.eq(storable(tx, &subject)?),
-            p::paused_by.eq(storable(tx, person.name)?),
+            p::paused_by.eq(storable(tx, operator.name)?),
             p::paused_at.eq(now),
         ))
         .execute(tx)?;
-    record_audit(tx, consumer, person, Action::Paused, &subject)?;
+    record_audit(tx, consumer, operator, Action::Paused, &subject)?;
     Ok(true)
 }
 
-/// Lets something go on; returns whether it was paused.
-///
-/// # Errors
-/// The database's.
+/// Returns `false` if the subject was not paused.
 pub fn resume(
     tx: &mut DbConnection,
     consumer: &str,
-    what: &Subject,
-    person: Operator<'_>,
+    resumed: &Subject,
+    operator: Operator<'_>,
 ) -> QueryResult<bool> {
-    let subject = what.to_string();
+    let subject = resumed.to_string();
     if diesel::delete(p::table.find((consumer, storable(tx, &subject)?))).execute(tx)? == 0 {
         return Ok(false);
     }
-    if let Subject::EventType(event_type) = what {
-        forget_failures(tx, consumer, event_type)?;
+    if let Subject::EventType(event_type) = resumed {
+        reset_retry_deadlines(tx, consumer, event_type)?;
     }
-    record_audit(tx, consumer, person, Action::Resumed, &subject)?;
+    record_audit(tx, consumer, operator, Action::Resumed, &subject)?;
     Ok(true)
 }
 
-/// Targets that are paused, and since when (UTC).
-///
-/// # Errors
-/// The database's.
+/// The paused targets, with the time when each was paused.
 pub fn paused_targets(
     tx: &mut DbConnection,
     consumer: &str,
@@ -120,10 +109,7 @@ pub fn paused_targets(
     Ok(paused(tx, consumer)?.into_iter().filter_map(target).collect())
 }
 
-/// What is paused, by whom and since when (UTC).
-///
-/// # Errors
-/// The database's.
+/// All pauses, as `(subject, operator, time)`.
 pub fn paused(
     tx: &mut DbConnection,
     consumer: &str,

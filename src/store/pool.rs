@@ -1,4 +1,4 @@
-//! The connection pool, and the way from async code to it.
+//! The connection pool, with blocking and async ways to run a transaction.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -6,72 +6,72 @@ use std::time::Duration;
 
 use diesel::Connection;
 use diesel::connection::CacheSize;
-use diesel::r2d2::{HandleError, ManageConnection, Pool};
 use diesel::result::QueryResult;
+use r2d2::{HandleError, ManageConnection, Pool};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-use super::database::{ErrorClass, Frame};
-use super::databases::{DbConnection, Kind};
-use super::session::{Abort, Aborted, DatabaseError, Session};
+use super::backend::info::Kind;
+use super::connection::DbConnection;
+use super::session::Session;
 use super::time_zone;
+use super::types::{Abort, Aborted, DatabaseError, ErrorClass, Frame};
 use super::url::DatabaseUrl;
 use crate::event::Zone;
 
-/// Longest wait for a connection, unless somebody has less patience.
+/// The default timeout for getting a connection.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
-/// Longest time that a statement may take, but for those that apply events.
+/// Does not cover transactions that apply events, which set their own timeout.
 const STATEMENT_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// So often a transaction begins that meets locks each time.
-const MAX_TRIES: u32 = 5;
+/// Limits the attempts of a transaction that keeps failing on lock contention.
+const MAX_ATTEMPTS: u32 = 5;
 
 /// The database could not be used at all; nothing was changed.
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum StoreError {
-    /// No connection could be had.
+    /// No connection was available in time.
     #[error("no connection to {url} within {seconds} s: {reason}")]
     Connect {
-        /// The database, without a password.
+        /// The database URL, without its password.
         url: String,
-        /// How long it was tried.
+        /// The connection timeout.
         seconds: u64,
         /// The last error of the client library.
         reason: String,
     },
-    /// The work on the connection panicked; its connection is discarded.
-    #[error("work on the database panicked: {0}")]
+    /// A database task panicked, and its connection was discarded.
+    #[error("a database task panicked: {0}")]
     Panicked(String),
 }
 
-/// A transaction did not take place, or its outcome is unknown.
+/// A transaction failed, or its outcome is unknown.
 #[derive(Debug, thiserror::Error)]
 pub enum TransactionError {
-    /// The database could not be used.
     #[error(transparent)]
     Store(#[from] StoreError),
-    /// The database refused something.
     #[error(transparent)]
     Database(#[from] DatabaseError),
 }
 
-/// The pooled database. Cheap to clone.
+/// A database connection pool. Cheap to clone.
 #[derive(Clone)]
 pub struct Store {
     pool: Pool<Manager>,
-    /// Work waits here, not in a thread. SQLite has one writer at a time, so its work takes turns.
-    turns: Arc<Semaphore>,
+    /// Lets tasks wait for a connection without blocking a thread. SQLite gets a single permit,
+    /// because it allows only one writer.
+    permits: Arc<Semaphore>,
     url: DatabaseUrl,
     pool_size: u32,
     connect_timeout: Duration,
 }
 
 impl Store {
-    /// A pool of so many connections at most. It connects when it is first used.
+    /// Creates a pool of up to `pool_size` connections, which are opened on demand.
     pub fn new(url: DatabaseUrl, pool_size: u32) -> Self {
         Self::with_patience(url, pool_size, CONNECT_TIMEOUT)
     }
 
-    /// As [`Self::new`], with the longest wait for a connection.
+    /// Like [`Self::new`], with a custom connection timeout.
     pub fn with_patience(url: DatabaseUrl, pool_size: u32, connect_timeout: Duration) -> Self {
         let pool = Pool::builder()
             .max_size(pool_size)
@@ -80,11 +80,11 @@ impl Store {
             .error_handler(Box::new(LogErrors))
             .build_unchecked(Manager { url: url.clone() });
         let concurrency = concurrency(&url, pool_size);
-        let turns = Arc::new(Semaphore::new(concurrency));
-        Self { pool, turns, url, pool_size, connect_timeout }
+        let permits = Arc::new(Semaphore::new(concurrency));
+        Self { pool, permits, url, pool_size, connect_timeout }
     }
 
-    /// Which kind of database it is.
+    /// The properties of the database backend.
     pub fn kind(&self) -> &'static Kind {
         self.url.kind()
     }
@@ -106,44 +106,38 @@ impl Store {
         Ok(time_zone::identify(&self.read_here(|tx| tx.database().sample_default_zone())?))
     }
 
-    /// How many pieces of work run at the same time.
+    /// The maximum number of concurrent database tasks.
     pub fn concurrency(&self) -> usize {
         concurrency(&self.url, self.pool_size)
     }
 
-    /// Open and idle connections.
+    /// The numbers of open and of idle connections.
     pub fn connections(&self) -> (u32, u32) {
         let state = self.pool.state();
         (state.connections, state.idle_connections)
     }
 
-    /// Waits for the turn to use a connection. Keep it while using one: it bounds the threads that
-    /// block at the same time.
+    /// Waits for a permit. Hold it while using a connection, to limit the number of blocked
+    /// threads.
     pub async fn turn(&self) -> OwnedSemaphorePermit {
-        self.turns.clone().acquire_owned().await.expect("the semaphore is never closed")
+        self.permits.clone().acquire_owned().await.expect("the semaphore is never closed")
     }
 
-    /// Runs `work` on a thread that may block.
-    ///
-    /// # Errors
-    /// `work` panicked.
+    /// Runs `work` on the blocking thread pool. Fails if `work` panics.
     pub async fn run<T: Send + 'static>(
         &self,
         work: impl FnOnce(&Self) -> T + Send + 'static,
     ) -> Result<T, StoreError> {
-        let turn = self.turn().await;
+        let permit = self.turn().await;
         let store = self.clone();
         let task = tokio::task::spawn_blocking(move || {
-            let _turn = turn;
+            let _permit = permit;
             work(&store)
         });
         task.await.map_err(|error| StoreError::Panicked(error.to_string()))
     }
 
-    /// Runs `work` in a transaction on a thread that may block.
-    ///
-    /// # Errors
-    /// The database cannot be used, or refused something.
+    /// Runs [`Self::transact_here`] on the blocking thread pool.
     pub async fn transact<T: Send + 'static>(
         &self,
         work: impl FnMut(&mut DbConnection) -> QueryResult<T> + Send + 'static,
@@ -151,28 +145,22 @@ impl Store {
         self.run(move |store| store.transact_here(work)).await?
     }
 
-    /// Runs `work` in a transaction on this thread, and a few times more if it meets the locks of others.
-    ///
-    /// # Errors
-    /// As [`Self::transact`].
+    /// Runs `work` in a transaction on the current thread. Retries a few times on lock contention.
     pub fn transact_here<T>(
         &self,
         mut work: impl FnMut(&mut DbConnection) -> QueryResult<T>,
     ) -> Result<T, TransactionError> {
-        let mut tries = 1..MAX_TRIES;
+        let mut retries = 1..MAX_ATTEMPTS;
         loop {
             match self.transact_with(self.frame(), |tx, _| work(tx)) {
                 Err(TransactionError::Database(error))
-                    if error.class == ErrorClass::Contended && tries.next().is_some() => {}
+                    if error.class == ErrorClass::Contended && retries.next().is_some() => {}
                 done => return done,
             }
         }
     }
 
-    /// As [`Self::transact_here`], but nothing of it stays.
-    ///
-    /// # Errors
-    /// As [`Self::transact`].
+    /// Dry run: runs `work` in a transaction on the current thread, then rolls back.
     pub fn rehearse<T>(
         &self,
         work: impl FnOnce(&mut DbConnection) -> QueryResult<T>,
@@ -187,10 +175,7 @@ impl Store {
         }
     }
 
-    /// As [`Self::transact_here`], for work that only reads: it never waits for whoever writes.
-    ///
-    /// # Errors
-    /// As [`Self::transact`].
+    /// Runs read-only `work` on the current thread, without waiting for SQLite's write lock.
     pub fn read_here<T>(
         &self,
         work: impl FnOnce(&mut DbConnection) -> QueryResult<T>,
@@ -198,87 +183,74 @@ impl Store {
         self.transact_with(Frame { only_reads: true, ..self.frame() }, |tx, _| work(tx))
     }
 
-    /// As [`Self::transact_here`], with what the transaction says at its begin and end.
-    ///
-    /// # Errors
-    /// As [`Self::transact`].
+    /// Runs `work` once on the current thread, in a transaction with a custom context.
     pub fn transact_with<T>(
         &self,
-        frame: Frame,
+        context: Frame,
         work: impl FnOnce(&mut DbConnection, &mut Frame) -> QueryResult<T>,
     ) -> Result<T, TransactionError> {
-        let work = |tx: &mut DbConnection, frame: &mut Frame| {
-            work(tx, frame).map_err(Abort::<Infallible>::from)
+        let work = |tx: &mut DbConnection, context: &mut Frame| {
+            work(tx, context).map_err(Abort::<Infallible>::from)
         };
-        match self.transact_framed(frame, work)? {
+        match self.transact_framed(context, work)? {
             Ok(value) => Ok(value),
             Err(Aborted::Database(error)) => Err(error.into()),
             Err(Aborted::Refused(never)) => match never {},
         }
     }
 
-    /// Runs `work`, which only reads, on a thread that may block; each statement may take `limit` at most.
-    ///
-    /// # Errors
-    /// As [`Self::transact`].
+    /// Runs read-only `work` on the blocking thread pool, with `limit` as the statement timeout.
     pub async fn read<T: Send + 'static>(
         &self,
         limit: Duration,
         work: impl FnOnce(&mut DbConnection) -> QueryResult<T> + Send + 'static,
     ) -> Result<T, TransactionError> {
-        let frame = Frame { only_reads: true, ..Frame::new(limit) };
-        self.run(move |store| store.transact_with(frame, |tx, _| work(tx))).await?
+        let context = Frame { only_reads: true, ..Frame::new(limit) };
+        self.run(move |store| store.transact_with(context, |tx, _| work(tx))).await?
     }
 
-    /// What a transaction says that claims nothing.
+    /// The default context, for a transaction that claims no events.
     pub fn frame(&self) -> Frame {
         Frame::new(STATEMENT_TIMEOUT)
     }
 
-    /// As [`Self::transact_with`], for work that may refuse the transaction for a reason of its own.
-    ///
-    /// # Errors
-    /// No connection within the configured time.
+    /// Like [`Self::transact_with`], but `work` can roll back with its own error type. The outer
+    /// error means that no connection was available.
     pub fn transact_framed<T, R>(
         &self,
-        frame: Frame,
+        context: Frame,
         work: impl FnOnce(&mut DbConnection, &mut Frame) -> Result<T, Abort<R>>,
     ) -> Result<Result<T, Aborted<R>>, StoreError> {
         loop {
-            let mut session = self.pool.get().map_err(|error| self.no_connection(error))?;
-            match session.begin(&frame) {
+            let mut session = self.pool.get().map_err(|error| self.connect_error(error))?;
+            match session.begin(&context) {
                 None => {}
-                Some(Ok(())) => return Ok(session.finish(frame, work)),
+                Some(Ok(())) => return Ok(session.finish(context, work)),
                 Some(Err(error)) => return Ok(Err(Aborted::Database(error))),
             }
         }
     }
 
-    /// Whether a connection can be had that can write: a replica cannot, nor a server that takes over just now. Blocks.
-    ///
-    /// # Errors
-    /// Why not, and whether it is for a wrong user or password.
+    /// Checks that a writable connection can be opened, which fails on a replica and during a
+    /// failover. The error is the message, and whether authentication failed. Blocks.
     pub fn try_connection(&self) -> Result<(), (String, bool)> {
         Session::open(&self.url).map(drop).map_err(|error| {
             let reason = error.to_string();
-            let is_refused = (self.kind().refuses_user)(&reason);
-            (reason, is_refused)
+            let is_auth_failure = (self.kind().is_auth_failure)(&reason);
+            (reason, is_auth_failure)
         })
     }
 
-    /// Runs `work` outside of any transaction, on a connection of its own: for what cannot be in one, such
-    /// as creating a table on MySQL. Nothing stays prepared on it, for behind a proxy each statement may
-    /// go to another session.
-    ///
-    /// # Errors
-    /// No connection.
+    /// Runs `work` on a dedicated connection outside any transaction, as DDL on MySQL requires.
+    /// Disables the statement cache, because a proxy may send each statement to a different
+    /// session.
     pub fn run_alone<T>(&self, work: impl FnOnce(&mut DbConnection) -> T) -> Result<T, StoreError> {
-        let mut connection = self.url.open().map_err(|error| self.no_connection(error))?;
+        let mut connection = self.url.open().map_err(|error| self.connect_error(error))?;
         connection.set_prepared_statement_cache_size(CacheSize::Disabled);
         Ok(work(&mut connection))
     }
 
-    fn no_connection(&self, reason: impl std::fmt::Display) -> StoreError {
+    fn connect_error(&self, reason: impl std::fmt::Display) -> StoreError {
         StoreError::Connect {
             url: self.url.to_string(),
             seconds: self.connect_timeout.as_secs(),
@@ -317,6 +289,6 @@ struct LogErrors;
 
 impl<E: std::error::Error> HandleError<E> for LogErrors {
     fn handle_error(&self, error: E) {
-        tracing::debug!(%error, "a database connection could not be made");
+        tracing::debug!(%error, "cannot connect to the database");
     }
 }

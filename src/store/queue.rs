@@ -2,7 +2,7 @@
 
 use diesel::prelude::*;
 
-use super::databases::DbConnection;
+use super::connection::DbConnection;
 use super::schema::hapax_queue as q;
 
 /// The recorded id settings of a queue.

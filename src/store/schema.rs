@@ -1,4 +1,4 @@
-//! The tables as diesel sees them. `processed_event` is not here: each database keeps it in its own way.
+//! diesel table definitions. `processed_event` is omitted because it differs between backends.
 
 diesel::table! {
     processed_event_type (id) {

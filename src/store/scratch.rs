@@ -1,56 +1,50 @@
-//! A place of its own in the user's database, for drills: a schema, a database, or another file.
+//! A temporary schema (PostgreSQL), database (MySQL) or file (SQLite) for drills and tests.
 
 use diesel::result::{Error, QueryResult};
 
-use super::databases::DbConnection;
+use super::connection::DbConnection;
 use super::url::DatabaseUrl;
 
-/// Where drills take place.
 #[derive(Debug, Clone)]
 pub struct Scratch {
-    /// The way there. On PostgreSQL sessions carry the place's name as `application_name`.
+    /// On PostgreSQL, this URL also sets `application_name` to the schema's name.
     pub url: DatabaseUrl,
     name: String,
 }
 
 impl Scratch {
-    /// A place beside what `url` leads to; `name` is a word of letters, digits and underscores.
+    /// Describes a scratch schema on the server at `url`. `name` is used unquoted in SQL, so it
+    /// must contain only letters, digits and underscores.
+    // RENAME beside new
     pub fn beside(url: &DatabaseUrl, name: &str) -> Self {
-        Self { url: url.beside(name), name: name.to_owned() }
+        Self { url: url.scratch_url(name), name: name.to_owned() }
     }
 
-    /// Makes the place, by a connection to the user's own, and sees that the way there leads into it.
-    ///
-    /// # Errors
-    /// The database's, for want of the right to create it; or a proxy leads elsewhere.
-    pub fn create(&self, home: &mut DbConnection) -> QueryResult<()> {
-        home.database().create_place(&self.name)?;
-        let refused = match self.url.open() {
-            Ok(mut place) => match place.database().is_in_place(&self.name)? {
-                true => return Ok(()),
-                false => "a proxy leads past the schema that was made for this, to your own tables"
-                    .to_owned(),
-            },
+    /// Creates the schema, and checks that [`Self::url`] selects it. `parent` is a connection to
+    /// the user's own database.
+    pub fn create(&self, parent: &mut DbConnection) -> QueryResult<()> {
+        parent.database().create_scratch_schema(&self.name)?;
+        let reason = match self.url.open() {
+            Ok(mut connection) => {
+                if connection.database().uses_scratch_schema(&self.name)? {
+                    return Ok(());
+                }
+                "a proxy ignored the scratch schema and connected to your own tables".to_owned()
+            }
             Err(error) => error.to_string(),
         };
-        self.remove(home)?;
-        let text = format!("{refused}; give the address of the database itself");
+        self.remove(parent)?;
+        let text = format!("{reason}; give the address of the database itself");
         Err(Error::QueryBuilderError(text.into()))
     }
 
-    /// Removes the place with all that is in it, by a connection to the user's own.
-    ///
-    /// # Errors
-    /// The database's.
-    pub fn remove(&self, home: &mut DbConnection) -> QueryResult<()> {
-        home.database().remove_place(&self.name, &self.url.target())
+    /// Drops the schema and its contents.
+    pub fn remove(&self, parent: &mut DbConnection) -> QueryResult<()> {
+        parent.database().drop_scratch_schema(&self.name, &self.url.connection_string())
     }
 
-    /// Ends all sessions in the place but this one; returns how many there were.
-    ///
-    /// # Errors
-    /// The database's.
-    pub fn end_sessions(&self, home: &mut DbConnection) -> QueryResult<usize> {
-        home.database().end_sessions(&self.name)
+    /// Terminates all other sessions in the schema. Returns the number terminated.
+    pub fn end_sessions(&self, parent: &mut DbConnection) -> QueryResult<usize> {
+        parent.database().end_sessions(&self.name)
     }
 }

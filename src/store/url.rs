@@ -6,14 +6,15 @@ use diesel::result::ConnectionError;
 use secrecy::{ExposeSecret, SecretString};
 use serde::Deserialize;
 
-use super::databases::{DbConnection, KINDS, Kind, SCHEMES};
+use super::backend::info::Kind;
+use super::connection::{DbConnection, KINDS, SCHEMES};
 use crate::event::Zone;
 
-/// Parameters by which a URL leads to another server or schema.
+/// The URL parameters that select a server or schema.
 #[cfg(feature = "cli")]
-const LEADING_PARAMETERS: [&str; 5] = ["host", "hostaddr", "options", "port", "unix_socket"];
+const LOCATION_PARAMETERS: [&str; 5] = ["host", "hostaddr", "options", "port", "unix_socket"];
 
-/// Where the database is. `Display` and `Debug` show no password.
+/// A validated database URL. `Display` and `Debug` omit the password.
 #[derive(Clone, Deserialize)]
 #[serde(try_from = "String")]
 pub struct DatabaseUrl {
@@ -22,41 +23,37 @@ pub struct DatabaseUrl {
     time_zone: Option<Zone>,
 }
 
-/// A database URL that cannot be used. Does not show the URL, for it may hold a password.
+/// An invalid database URL. Messages omit the URL, because it may contain a password.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum DatabaseUrlError {
-    /// The scheme is no database's.
     #[error(
         "the scheme {0:?} is not known; write postgres://USER@HOST:5432/DATABASE, \
          mysql://USER@HOST:3306/DATABASE or sqlite://PATH/FILE.db"
     )]
     UnknownScheme(String),
-    /// hapax knows the database, but not in this build.
-    #[error("this build of hapax has no {0}; build it with --features {0}")]
+    /// The backend's Cargo feature is disabled.
+    #[error("this build of hapax does not support {0}; rebuild it with --features {0}")]
     NotBuilt(&'static str),
-    /// A password that ends the URL's part that is for it.
+    /// The user name or password is not percent-encoded.
     #[error(
-        "its user or password has characters that mean something in a URL: write them with % and their two \
-         hexadecimal digits (@ as %40, / as %2F, # as %23, % as %25), or give the password apart, as \
-         database.password"
+        "the user name or password contains reserved characters; percent-encode them (@ as %40, \
+         / as %2F, # as %23, % as %25), or set database.password instead"
     )]
     NotEncoded,
-    /// A parameter that the database's URLs do not have.
-    #[error("the URL has a parameter{0}, which is not known; there are: {1}")]
+    #[error("unknown URL parameter{0}; supported parameters: {1}")]
     UnknownParameter(String, String),
-    /// It cannot be read as a URL.
-    #[error("it is no URL ({0}); write it like postgres://USER@HOST:5432/DATABASE")]
+    #[error("invalid URL ({0}); expected a URL like postgres://USER@HOST:5432/DATABASE")]
     NoUrl(&'static str),
-    /// MySQL without a database.
+    /// A MySQL URL has no database name.
     #[error("the URL names no database; add one: …:3306/DATABASE")]
     NoDatabase,
-    /// SQLite without a file.
+    /// A SQLite URL has no file path.
     #[error("sqlite:// must be followed by the path of a file, for example sqlite://data/app.db")]
     NoFile,
 }
 
 impl DatabaseUrl {
-    /// Which kind of database it is.
+    /// The properties of the backend that the scheme selects.
     pub fn kind(&self) -> &'static Kind {
         self.kind
     }
@@ -72,13 +69,13 @@ impl DatabaseUrl {
         Self { time_zone, ..self }
     }
 
-    /// What the client library is given.
-    pub(super) fn target(&self) -> String {
-        (self.kind.target)(self.expose())
+    /// The URL in the form that the client library expects.
+    pub(super) fn connection_string(&self) -> String {
+        (self.kind.connection_string)(self.expose())
     }
 
     pub(super) fn open(&self) -> Result<DbConnection, ConnectionError> {
-        (self.kind.open)(&self.target()).map_err(|error| match error {
+        DbConnection::open(self.kind, &self.connection_string()).map_err(|error| match error {
             ConnectionError::BadConnection(text) => {
                 ConnectionError::BadConnection(self.without_secrets(text))
             }
@@ -86,12 +83,12 @@ impl DatabaseUrl {
         })
     }
 
-    /// A client library's text may quote what it was given.
+    /// A client library's error message may quote the connection string.
     fn without_secrets(&self, text: String) -> String {
         self.passwords().iter().fold(text, |text, secret| text.replace(secret, "…"))
     }
 
-    /// The passwords in it.
+    /// The passwords in the user info and the query string.
     pub(crate) fn passwords(&self) -> Vec<String> {
         let Ok(url) = url::Url::parse(self.expose()) else { return Vec::new() };
         let given = url.query_pairs().filter(|(name, _)| name.contains("password"));
@@ -105,27 +102,30 @@ impl DatabaseUrl {
         self.secret.expose_secret()
     }
 
-    /// The database and schema that it leads to, whoever uses it.
+    /// Identifies the server, database and schema, regardless of credentials and other options.
     #[cfg(feature = "cli")]
+    // RENAME place location
     pub(crate) fn place(&self) -> String {
-        let Ok(mut url) = url::Url::parse(self.expose()) else { return self.target() };
+        let Ok(mut url) = url::Url::parse(self.expose()) else { return self.connection_string() };
         _ = url.set_username("");
         _ = url.set_password(None);
         let pairs: Vec<_> = url.query_pairs().into_owned().collect();
-        let leads = |(name, _): &(String, String)| LEADING_PARAMETERS.contains(&name.as_str());
-        url.query_pairs_mut().clear().extend_pairs(pairs.into_iter().filter(leads));
+        let is_location =
+            |(name, _): &(String, String)| LOCATION_PARAMETERS.contains(&name.as_str());
+        url.query_pairs_mut().clear().extend_pairs(pairs.into_iter().filter(is_location));
         url.into()
     }
 
-    /// The same with a password, as it is; nothing where the database knows none.
+    /// Returns this URL with `password`, which is given unencoded. Returns `None` if the URL cannot
+    /// carry a password.
     pub fn with_password(&self, password: &str) -> Option<Self> {
         let mut url = url::Url::parse(self.expose()).ok().filter(|_| self.kind.is_server)?;
         let password = password.replace('\0', "");
-        // What is encoded already stays as it is.
+        // `set_password` does not encode `%`.
         if url.set_password(Some(&password.replace('%', "%25"))).is_err() {
-            // Without a host, as over a socket, it has no place there.
+            // A URL without a host (a Unix socket) has no user info, so use a query parameter.
             self.kind.parameters.contains(&"password").then_some(())?;
-            // libpq takes a plus for itself.
+            // libpq does not decode `+` as a space.
             let encoded: String =
                 url::form_urlencoded::byte_serialize(password.as_bytes()).collect();
             let others = url.query().map_or(String::new(), |query| format!("{query}&"));
@@ -134,18 +134,18 @@ impl DatabaseUrl {
         Some(Self { secret: String::from(url).into(), ..*self })
     }
 
-    /// The file that it is, where it is one that is not there yet and can be made.
+    /// The path of the SQLite file, if the file does not exist but its directory does.
     pub fn missing_file(&self) -> Option<String> {
-        let target = self.target();
-        let file = std::path::Path::new(&target);
-        let folder = file.parent().filter(|folder| !folder.as_os_str().is_empty());
-        let can_be_made = folder.is_none_or(std::path::Path::is_dir);
-        (!self.kind.is_server && can_be_made && !file.exists()).then_some(target)
+        let connection_string = self.connection_string();
+        let file = std::path::Path::new(&connection_string);
+        let directory = file.parent().filter(|directory| !directory.as_os_str().is_empty());
+        let can_create = directory.is_none_or(std::path::Path::is_dir);
+        (!self.kind.is_server && can_create && !file.exists()).then_some(connection_string)
     }
 
-    /// The way to a schema, database or file of the name `name`, beside this one.
-    pub(super) fn beside(&self, name: &str) -> Self {
-        let secret = (self.kind.beside)(self.expose(), name).into();
+    /// The URL of the scratch schema `name` on the same server.
+    pub(super) fn scratch_url(&self, name: &str) -> Self {
+        let secret = (self.kind.scratch_url)(self.expose(), name).into();
         Self { secret, ..*self }
     }
 }
@@ -154,20 +154,19 @@ fn names_database(url: &str) -> bool {
     url::Url::parse(url).is_ok_and(|url| url.path().len() > 1)
 }
 
-/// What the client library would refuse with a text that has a secret in it.
+/// Rejects malformed URLs early, because the client library's error would quote the password.
 fn check_url(url: &str) -> Result<(), DatabaseUrlError> {
     let parsed =
-        url::Url::parse(url).map_err(|_| DatabaseUrlError::NoUrl("its host cannot be read"))?;
+        url::Url::parse(url).map_err(|_| DatabaseUrlError::NoUrl("cannot parse the host"))?;
     let is_hex = |text: &str| text.bytes().all(|byte| byte.is_ascii_hexdigit());
     let is_encoded = |rest: &str| rest.get(..2).is_some_and(|code| is_hex(code) && code != "00");
-    match url.split('%').skip(1).all(is_encoded) {
-        _ if parsed.cannot_be_a_base() => Err(DatabaseUrlError::NoUrl("it has no slashes")),
-        true => Ok(()),
-        false => Err(DatabaseUrlError::NotEncoded),
+    if parsed.cannot_be_a_base() {
+        return Err(DatabaseUrlError::NoUrl("missing // after the scheme"));
     }
+    if url.split('%').skip(1).all(is_encoded) { Ok(()) } else { Err(DatabaseUrlError::NotEncoded) }
 }
 
-/// Whether what stands before the last @ can be a user and a password.
+/// Whether the user info, before the last `@`, is free of reserved characters.
 fn has_encoded_user(url: &str) -> bool {
     let Some((user, _)) = url.rsplit_once('@') else { return true };
     let user = user.split_once("://").map_or(user, |(_, user)| user);
@@ -184,7 +183,7 @@ impl TryFrom<String> for DatabaseUrl {
     fn try_from(url: String) -> Result<Self, DatabaseUrlError> {
         let scheme = scheme(&url);
         let Some((_, feature)) = SCHEMES.iter().find(|(known, _)| *known == scheme) else {
-            // Without slashes it is something else, perhaps a secret.
+            // Without `://` the value is not a URL, and may be a secret.
             let shown = if url.contains("://") { scheme } else { "" };
             return Err(DatabaseUrlError::UnknownScheme(shown.to_owned()));
         };
@@ -205,14 +204,16 @@ impl TryFrom<String> for DatabaseUrl {
                 [] => "none".to_owned(),
                 known => known.join(", "),
             };
-            // What follows a password may be the rest of it.
+            // The unknown name may be the rest of a password that contains `&`.
             let may_be_secret = parameters.contains("password=");
             let name = if may_be_secret { String::new() } else { format!(" {unknown:?}") };
             return Err(DatabaseUrlError::UnknownParameter(name, known));
         }
-        match (kind.target)(&url).as_str() {
+        match (kind.connection_string)(&url).as_str() {
             "" | ":memory:" => Err(DatabaseUrlError::NoFile),
-            _ if kind.needs_name && !names_database(&url) => Err(DatabaseUrlError::NoDatabase),
+            _ if kind.requires_database_name && !names_database(&url) => {
+                Err(DatabaseUrlError::NoDatabase)
+            }
             _ => Ok(Self { kind, secret: url.into(), time_zone: None }),
         }
     }
@@ -228,14 +229,15 @@ impl std::str::FromStr for DatabaseUrl {
 
 impl fmt::Display for DatabaseUrl {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self.kind.is_server {
-            true => f.write_str(&without_password(self.expose())),
-            false => f.write_str(self.expose()),
+        if self.kind.is_server {
+            f.write_str(&without_password(self.expose()))
+        } else {
+            f.write_str(self.expose())
         }
     }
 }
 
-/// Parameters may hold a password, too, so they are left out.
+/// Also removes the query string, which may contain a password.
 fn without_password(url: &str) -> String {
     let parsed = url::Url::parse(url).ok().filter(|parsed| !parsed.cannot_be_a_base());
     let shown = parsed.and_then(|mut parsed| {
@@ -261,7 +263,7 @@ mod tests {
     #[test]
     fn the_scheme_selects_the_database() {
         let parse = |url: &str| url.parse::<DatabaseUrl>();
-        for (url, feature, target) in [
+        for (url, feature, connection_string) in [
             ("sqlite://data/app.db", "sqlite", "data/app.db"),
             ("sqlite:///tmp/app.db", "sqlite", "/tmp/app.db"),
             ("sqlite:app.db", "sqlite", "app.db"),
@@ -272,7 +274,10 @@ mod tests {
                 Err(DatabaseUrlError::NotBuilt(name)) => assert_eq!(name, feature),
                 parsed => {
                     let parsed = parsed.unwrap();
-                    assert_eq!((parsed.kind().feature, &*parsed.target()), (feature, target));
+                    assert_eq!(
+                        (parsed.kind().feature, &*parsed.connection_string()),
+                        (feature, connection_string)
+                    );
                 }
             }
         }
@@ -291,7 +296,7 @@ mod tests {
 
     #[cfg(all(feature = "cli", feature = "postgres"))]
     #[test]
-    fn a_place_is_the_server_and_its_schema_whoever_uses_it() {
+    fn location_depends_on_server_and_schema_but_not_on_credentials() {
         let place = |url: &str| url.parse::<DatabaseUrl>().unwrap().place();
         let first = place("postgres://a:x@h/d?options=-csearch_path%3Dold&sslmode=require");
         assert_eq!(first, place("postgres://b@h/d?options=-csearch_path%3Dold"));
@@ -311,7 +316,7 @@ mod tests {
             assert_eq!(url.expose(), "postgres://user:p%40ss%2Fw%23r%25d%20%C3%BC@host:5432/db");
             assert_eq!(url.to_string(), "postgres://user@host:5432/db");
             url.expose().parse::<DatabaseUrl>().unwrap();
-            // Over a socket there is no host to stand before.
+            // A Unix socket URL has no host, and so no user info.
             let url = "postgres:///db?host=/run".parse::<DatabaseUrl>().unwrap();
             let url = url.with_password("a b%").unwrap();
             assert_eq!(url.expose(), "postgres:///db?host=/run&password=a%20b%25");

@@ -1,17 +1,16 @@
-//! Looking at held messages.
+//! Read-only queries on held messages.
 
 use chrono::NaiveDateTime;
 use diesel::prelude::*;
-use diesel::result::QueryResult;
 
-use super::super::databases::DbConnection;
-use super::super::schema::held_message;
-use super::text::{Decoded, DecodedOption, storable};
+use crate::outcome::HoldReason;
+use crate::store::connection::DbConnection;
+use crate::store::schema::held_message as h;
+use crate::store::skip_scan::unknown_names;
+use crate::store::text::{Decoded, DecodedOption, storable, storable_option};
 
-/// A held message.
 #[derive(Debug, Clone, PartialEq, Eq, Queryable, Selectable)]
-#[diesel(table_name = held_message)]
-#[allow(missing_docs)]
+#[diesel(table_name = h)]
 pub struct HeldMessage {
     pub id: i64,
     pub queue: String,
@@ -43,10 +42,9 @@ impl HeldMessage {
     }
 }
 
-/// A held message without its body, which can be long.
+/// A held message without its potentially large body.
 #[derive(Debug, Clone, PartialEq, Eq, Queryable, Selectable)]
-#[diesel(table_name = held_message)]
-#[allow(missing_docs)]
+#[diesel(table_name = h)]
 pub struct HeldBrief {
     pub id: i64,
     pub queue: String,
@@ -63,67 +61,56 @@ pub struct HeldBrief {
     pub next_try: Option<NaiveDateTime>,
 }
 
-/// Which held messages are meant; what is `None` does not matter.
+/// Selects held messages. The default matches every message.
 #[derive(Debug, Clone, Default)]
 pub struct HeldFilter {
-    /// Of this queue.
     pub queue: Option<String>,
-    /// Of this event type.
     pub event_type: Option<String>,
-    /// Of this cause.
     pub cause: Option<i64>,
-    /// Only such as wait for a person.
+    // RENAME for_a_person only_dead_letters
     pub for_a_person: bool,
     /// Only those with, or only those without, a scheduled retry.
     pub is_retrying: Option<bool>,
-    /// For this reason.
     pub reason: Option<&'static str>,
-    /// Not such as may have taken effect.
+    // RENAME but_unclear exclude_in_doubt
     pub but_unclear: bool,
-    /// First held before this time, UTC.
+    /// Compared with the time when the message was first held.
     pub held_before: Option<NaiveDateTime>,
-    /// With a greater id.
     pub after_id: Option<i64>,
 }
 
-/// Held messages of `consumer`, oldest first, `limit` at most.
-///
-/// # Errors
-/// The database's.
+/// Up to `limit` held messages, oldest first.
 pub fn list_held(
     connection: &mut DbConnection,
     consumer: &str,
     filter: &HeldFilter,
     limit: i64,
 ) -> QueryResult<Vec<HeldMessage>> {
-    chosen(connection, consumer, filter, limit)?.select(HeldMessage::as_select()).load(connection)
+    filtered(connection, consumer, filter, limit)?.select(HeldMessage::as_select()).load(connection)
 }
 
-/// As [`list_held`], without bodies.
-///
-/// # Errors
-/// The database's.
+/// Like [`list_held`], without the bodies.
+// RENAME brief_held list_held_brief
 pub fn brief_held(
     connection: &mut DbConnection,
     consumer: &str,
     filter: &HeldFilter,
     limit: i64,
 ) -> QueryResult<Vec<HeldBrief>> {
-    chosen(connection, consumer, filter, limit)?.select(HeldBrief::as_select()).load(connection)
+    filtered(connection, consumer, filter, limit)?.select(HeldBrief::as_select()).load(connection)
 }
 
-type Chosen<'a> = held_message::BoxedQuery<'a, <DbConnection as Connection>::Backend>;
+type HeldQuery<'a> = h::BoxedQuery<'a, <DbConnection as Connection>::Backend>;
 
-fn chosen<'a>(
+fn filtered<'a>(
     connection: &mut DbConnection,
     consumer: &'a str,
     filter: &'a HeldFilter,
     limit: i64,
-) -> QueryResult<Chosen<'a>> {
-    use held_message as h;
+) -> QueryResult<HeldQuery<'a>> {
     let mut query = h::table.into_boxed().filter(h::consumer.eq(consumer)).limit(limit);
     query = match filter.cause {
-        // In the order of their index, or the database would look through all messages by id.
+        // Sort in index order, or the database would scan all messages by id.
         Some(_) => query.order((h::cause, h::id)),
         None => query.order(h::id),
     };
@@ -153,7 +140,7 @@ fn chosen<'a>(
         None => query,
     };
     if filter.but_unclear {
-        query = query.filter(h::reason.ne(super::HoldReason::Unclear.as_str()));
+        query = query.filter(h::reason.ne(HoldReason::Unclear.as_str()));
     }
     if let Some(time) = filter.held_before {
         query = query.filter(h::first_held_at.lt(time));
@@ -164,16 +151,11 @@ fn chosen<'a>(
     Ok(query)
 }
 
-/// A held message of `consumer` by its id.
-///
-/// # Errors
-/// The database's.
 pub fn find_held(
     connection: &mut DbConnection,
     consumer: &str,
     id: i64,
 ) -> QueryResult<Option<HeldMessage>> {
-    use held_message as h;
     h::table
         .filter(h::consumer.eq(consumer))
         .filter(h::id.eq(id))
@@ -182,14 +164,12 @@ pub fn find_held(
         .optional()
 }
 
-/// A held message of `consumer` by its queue and hold key.
 pub fn find_by_hold_key(
     connection: &mut DbConnection,
     consumer: &str,
     queue: &str,
     hold_key: &[u8],
 ) -> QueryResult<Option<HeldMessage>> {
-    use held_message as h;
     h::table
         .filter(h::consumer.eq(consumer).and(h::queue.eq(queue)).and(h::hold_key.eq(hold_key)))
         .select(HeldMessage::as_select())
@@ -197,16 +177,12 @@ pub fn find_by_hold_key(
         .optional()
 }
 
-/// The newest message of a cause.
-///
-/// # Errors
-/// The database's.
+/// The id of the newest message with this cause.
 pub fn newest_of_cause(
     connection: &mut DbConnection,
     consumer: &str,
     cause: i64,
 ) -> QueryResult<Option<i64>> {
-    use held_message as h;
     h::table
         .filter(h::consumer.eq(consumer))
         .filter(h::cause.eq(cause))
@@ -214,4 +190,36 @@ pub fn newest_of_cause(
         .select(h::id)
         .first(connection)
         .optional()
+}
+
+/// A held message, followed by others for the same event, up to `limit` in total.
+// RENAME with_copies held_with_copies
+pub fn with_copies(
+    tx: &mut DbConnection,
+    consumer: &str,
+    message: &HeldMessage,
+    limit: i64,
+) -> QueryResult<Vec<HeldMessage>> {
+    let event_id = storable_option(tx, message.event_id.as_deref())?;
+    let event_type = storable_option(tx, message.event_type.as_deref())?;
+    let same_event = h::event_id.eq(event_id).and(h::event_type.eq(event_type));
+    h::table
+        .filter(h::consumer.eq(consumer))
+        .filter(h::id.eq(message.id).or(same_event.assume_not_null()))
+        .order((h::id.ne(message.id), h::id))
+        .limit(limit)
+        .select(HeldMessage::as_select())
+        .load(tx)
+}
+
+/// Up to five queues that have held messages but are not in `known`.
+pub fn unknown_queues(
+    tx: &mut DbConnection,
+    consumer: &str,
+    known: &[String],
+) -> QueryResult<Vec<String>> {
+    unknown_names(known, |last| {
+        let next = h::table.filter(h::consumer.eq(consumer)).filter(h::queue.gt(last));
+        next.order(h::queue).select(h::queue).first(tx).optional()
+    })
 }

@@ -1,34 +1,34 @@
-//! Why messages are held, folded and counted.
+//! Groups held messages by cause (event type, reason and normalized error), and counts them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use chrono::{NaiveDateTime, TimeDelta};
 use diesel::prelude::*;
-use diesel::result::{DatabaseErrorKind, Error, QueryResult};
+use diesel::result::{DatabaseErrorKind, Error};
 
-use super::super::claim::EventKey;
-use super::super::databases::DbConnection;
-use super::super::schema::{held_cause as c, held_message as h};
-use super::HoldReason;
-use super::text::{Decoded, DecodedOption, storable, storable_option};
+use super::browse::HeldMessage;
+use crate::outcome::HoldReason;
+use crate::store::connection::DbConnection;
+use crate::store::schema::{held_cause as c, held_message as h};
+use crate::store::text::{Decoded, DecodedOption, storable, storable_option};
+use crate::store::types::EventKey;
 
-/// Until then nobody asks for how long a message has been held.
-const LASTING: TimeDelta = TimeDelta::seconds(30);
-/// Of so many causes it is asked, and for so long: a look that takes too long is no sign that the database is away.
-const MAX_ASKED: usize = 20;
-pub const LONGEST_ASKING: Duration = Duration::from_secs(2);
-/// Longest folded text, in characters.
+/// A cause younger than this is reported without looking up its oldest message.
+const MIN_AGE_FOR_LOOKUP: TimeDelta = TimeDelta::seconds(30);
+/// These two limit the extra lookups in a scan, because a slow scan would look like an outage.
+const MAX_LOOKUPS: usize = 20;
+pub const LOOKUP_TIME_BUDGET: Duration = Duration::from_secs(2);
 const MAX_CAUSE_CHARS: usize = 200;
-/// Causes of a consumer with texts of their own, for all are read each second. Texts can have names in them, which nobody can fold.
+/// Limits the distinct causes per consumer, because all are read every second. Normalizing is not
+/// enough: error messages can contain arbitrary names.
 const MAX_CAUSES: i64 = 200;
-/// The text of what is beyond.
-const OTHERS: &str = "many texts that differ";
+/// The text shared by causes beyond [`MAX_CAUSES`]. It is hashed into stored cause ids.
+const CATCH_ALL_TEXT: &str = "many texts that differ";
 
-/// A reason that messages have in common, with how many they are.
+/// A group of held messages with the same event type, reason and normalized error.
 #[derive(Debug, Clone, PartialEq, Eq, Queryable, Selectable)]
 #[diesel(table_name = c)]
-#[allow(missing_docs)]
 pub struct HeldCause {
     pub id: i64,
     #[diesel(deserialize_as = DecodedOption)]
@@ -43,16 +43,13 @@ pub struct HeldCause {
 }
 
 impl HeldCause {
-    /// Whether its messages go on without a person.
+    /// Whether the messages are retried without operator action.
     pub fn goes_on(&self) -> bool {
         HoldReason::named(&self.reason).is_some_and(|reason| !reason.is_for_a_person())
     }
 }
 
-/// The causes of `consumer`'s held messages, those with most messages first.
-///
-/// # Errors
-/// The database's.
+/// The causes of a consumer's held messages, most frequent first.
 pub fn held_causes(tx: &mut DbConnection, consumer: &str) -> QueryResult<Vec<HeldCause>> {
     let mut causes: Vec<HeldCause> = c::table
         .filter(c::consumer.eq(consumer))
@@ -60,13 +57,14 @@ pub fn held_causes(tx: &mut DbConnection, consumer: &str) -> QueryResult<Vec<Hel
         .order((c::messages.desc(), c::id))
         .select(HeldCause::as_select())
         .load(tx)?;
-    let before = chrono::Utc::now().naive_utc() - LASTING;
-    // What came too early goes soon, and more of it comes: that there always is some is not that any of it stays.
-    let may_seem_to_last = |cause: &&mut HeldCause| cause.goes_on() && cause.first_held_at < before;
-    let begin = Instant::now();
-    let has_time = |_: &&mut HeldCause| begin.elapsed() < LONGEST_ASKING;
-    let lasting = causes.iter_mut().filter(may_seem_to_last).take(MAX_ASKED);
-    for cause in lasting.take_while(has_time) {
+    let before = chrono::Utc::now().naive_utc() - MIN_AGE_FOR_LOOKUP;
+    // A steady stream of briefly held messages keeps a cause alive although none of them is old, so
+    // report the age of the oldest message that is still held.
+    let needs_lookup = |cause: &&mut HeldCause| cause.goes_on() && cause.first_held_at < before;
+    let started = Instant::now();
+    let has_time = |_: &&mut HeldCause| started.elapsed() < LOOKUP_TIME_BUDGET;
+    let candidates = causes.iter_mut().filter(needs_lookup).take(MAX_LOOKUPS);
+    for cause in candidates.take_while(has_time) {
         let of_cause = h::table.filter(h::consumer.eq(consumer)).filter(h::cause.eq(cause.id));
         let oldest = of_cause.order((h::cause, h::id)).select(h::first_held_at);
         cause.first_held_at = oldest.first(tx).optional()?.unwrap_or(cause.first_held_at);
@@ -74,16 +72,16 @@ pub fn held_causes(tx: &mut DbConnection, consumer: &str) -> QueryResult<Vec<Hel
     Ok(causes)
 }
 
-/// What is counted of some messages of one cause; negative when they go.
+/// A change to the counters of one cause; negative when messages are removed.
 #[derive(Debug, Clone, Default)]
-pub struct Change {
+pub struct CauseDelta {
     pub messages: i64,
     pub bytes: i64,
-    /// When the first of those that came was held, UTC.
+    /// The earliest `first_held_at` among the added messages.
     pub since: Option<NaiveDateTime>,
 }
 
-/// A cause as it is written down when it is new.
+/// The identifying columns of a `held_cause` row.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Cause {
     pub id: i64,
@@ -94,7 +92,7 @@ pub struct Cause {
 
 impl Cause {
     pub fn new(consumer: &str, event_type: Option<&str>, reason: &str, detail: &str) -> Self {
-        Self::with_text(consumer, event_type, reason, fold(detail))
+        Self::with_text(consumer, event_type, reason, normalize(detail))
     }
 
     fn with_text(consumer: &str, event_type: Option<&str>, reason: &str, text: String) -> Self {
@@ -106,15 +104,52 @@ impl Cause {
     }
 }
 
-/// Counts messages that came or went, always in the order of the causes, so that nobody waits in a circle.
-pub fn count(
+pub fn add_delta(
+    changes: &mut BTreeMap<i64, (CauseDelta, Option<Cause>)>,
+    id: i64,
+    added: Option<(Cause, NaiveDateTime)>,
+    messages: i64,
+    bytes: i64,
+) {
+    let (change, known) = changes.entry(id).or_default();
+    let (cause, since) = added.unzip();
+    change.since = change.since.into_iter().chain(since).min();
+    change.messages += messages;
+    change.bytes += bytes;
+    if known.is_none() {
+        *known = cause;
+    }
+}
+
+/// Assigns causes to messages that were held by a release without the `held_cause` table.
+pub fn assign_causes(
     tx: &mut DbConnection,
     consumer: &str,
-    changes: &BTreeMap<i64, (Change, Option<Cause>)>,
+    messages: &[HeldMessage],
+) -> QueryResult<()> {
+    let mut changes = BTreeMap::new();
+    let cause = |message: &HeldMessage| {
+        Cause::new(consumer, message.event_type.as_deref(), &message.reason, &message.detail)
+    };
+    let causes = limit_causes(tx, consumer, messages.iter().map(cause).collect())?;
+    for (message, cause) in messages.iter().zip(causes) {
+        let row_cause = cause.id;
+        diesel::update(h::table.find(message.id)).set(h::cause.eq(row_cause)).execute(tx)?;
+        let added = Some((cause, message.first_held_at));
+        add_delta(&mut changes, row_cause, added, 1, message.body.len() as i64);
+    }
+    apply_deltas(tx, consumer, &changes)
+}
+
+/// Updates the counters. Rows are locked in id order to avoid deadlocks.
+pub fn apply_deltas(
+    tx: &mut DbConnection,
+    consumer: &str,
+    changes: &BTreeMap<i64, (CauseDelta, Option<Cause>)>,
 ) -> QueryResult<()> {
     let now = chrono::Utc::now().naive_utc();
     for (id, (change, cause)) in changes {
-        let Change { messages, bytes, since } = change;
+        let CauseDelta { messages, bytes, since } = change;
         let since = since.unwrap_or(now);
         let row = c::table.find(id);
         let counted = diesel::update(row)
@@ -142,9 +177,9 @@ pub fn count(
             c::last_held_at.eq(now),
         ));
         match tx.transaction(|tx| new.execute(tx)) {
-            // Somebody else has begun to count it at the same moment.
+            // Another transaction inserted the cause concurrently, so update that row.
             Err(Error::DatabaseError(DatabaseErrorKind::UniqueViolation, _)) => {
-                count(
+                apply_deltas(
                     tx,
                     consumer,
                     &BTreeMap::from([(*id, (change.clone(), Some(cause.clone())))]),
@@ -156,8 +191,8 @@ pub fn count(
     Ok(())
 }
 
-/// The same causes in their order, but for such as would be too many: they are taken for one.
-pub fn bounded(
+/// Replaces new causes beyond [`MAX_CAUSES`] with a catch-all cause. Preserves the order.
+pub fn limit_causes(
     tx: &mut DbConnection,
     consumer: &str,
     causes: Vec<Cause>,
@@ -169,29 +204,26 @@ pub fn bounded(
     }
     let counted = c::table.filter(c::consumer.eq(consumer)).filter(c::messages.gt(0));
     let count: i64 = counted.count().get_result(tx)?;
-    let mut room = MAX_CAUSES - count;
+    let mut free_slots = MAX_CAUSES - count;
     let mut admitted = BTreeSet::from_iter(known);
     let admit = |cause: Cause| {
-        if !admitted.contains(&cause.id) && room > 0 {
-            room -= 1;
+        if !admitted.contains(&cause.id) && free_slots > 0 {
+            free_slots -= 1;
             admitted.insert(cause.id);
         }
-        match admitted.contains(&cause.id) {
-            true => cause,
-            false => Cause::with_text(
-                consumer,
-                cause.event_type.as_deref(),
-                &cause.reason,
-                OTHERS.to_owned(),
-            ),
+        if admitted.contains(&cause.id) {
+            return cause;
         }
+        let text = CATCH_ALL_TEXT.to_owned();
+        Cause::with_text(consumer, cause.event_type.as_deref(), &cause.reason, text)
     };
     Ok(causes.into_iter().map(admit).collect())
 }
 
-/// A text without what differs from message to message: numbers, ids and what stands in quotes, but for names of columns and tables.
-fn fold(detail: &str) -> String {
-    let mut folded = String::new();
+/// Replaces the numbers, ids and quoted values in an error message with `…`. Keeps quoted column
+/// and table names.
+fn normalize(detail: &str) -> String {
+    let mut normalized = String::new();
     let mut rest = detail;
     while let Some(first) = rest.chars().next() {
         let length = match first {
@@ -203,17 +235,17 @@ fn fold(detail: &str) -> String {
         };
         let (word, after) = rest.split_at(length);
         let is_quoted = length > 1 && matches!(first, '"' | '\'' | '`');
-        // "changed 0 rows" says more than "changed … rows", and no id is 0.
+        // 0 is kept: it is not an id, and "changed 0 rows" is more useful than "changed … rows".
         let is_name = |c: char| c.is_ascii_lowercase() || matches!(c, '_' | '.');
         let is_value = is_quoted && !word[1..word.len() - 1].chars().all(is_name);
         let varies = is_value || (word != "0" && word.contains(|c: char| c.is_ascii_digit()));
-        folded.push_str(if varies { "…" } else { word });
+        normalized.push_str(if varies { "…" } else { word });
         rest = after;
-        if folded.chars().count() >= MAX_CAUSE_CHARS {
+        if normalized.chars().count() >= MAX_CAUSE_CHARS {
             break;
         }
     }
-    folded.chars().filter(|c| !c.is_control()).take(MAX_CAUSE_CHARS).collect()
+    normalized.chars().filter(|c| !c.is_control()).take(MAX_CAUSE_CHARS).collect()
 }
 
 fn is_part_of_id(c: char) -> bool {
@@ -225,7 +257,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_differs_from_message_to_message_is_folded() {
+    fn normalizing_replaces_numbers_ids_and_quoted_values() {
         for (detail, cause) in [
             ("account 7 is closed", "account … is closed"),
             ("changed 0 rows instead of 1", "changed 0 rows instead of …"),
@@ -236,8 +268,8 @@ mod tests {
             ("没有\u{fffd}这个客户 “7”", "没有\u{fffd}这个客户 “…”"),
             ("column \"cents\" of \"order_item\"", "column \"cents\" of \"order_item\""),
         ] {
-            assert_eq!(fold(detail), cause);
+            assert_eq!(normalize(detail), cause);
         }
-        assert!(fold(&"word ".repeat(1_000)).chars().count() <= MAX_CAUSE_CHARS);
+        assert!(normalize(&"word ".repeat(1_000)).chars().count() <= MAX_CAUSE_CHARS);
     }
 }

@@ -1,29 +1,29 @@
-//! What a person decided about a held message: a row that remains when the message goes.
+//! Decisions about held and outbox messages. The record remains after the message is deleted.
 
 use chrono::NaiveDateTime;
 use diesel::prelude::*;
-use diesel::result::QueryResult;
 use sha2::{Digest, Sha256};
 
-use super::super::databases::DbConnection;
-use super::super::outbox::OutboxMessage;
-use super::super::schema::held_decision as d;
-use super::text::{Decoded, DecodedOption, storable, storable_option};
-use super::{HeldMessage, lock, release};
-use crate::event::hex;
+use super::browse::HeldMessage;
+use super::update::{lock, release};
+use crate::store::connection::DbConnection;
+use crate::store::schema::held_decision as d;
+use crate::store::text::{Decoded, DecodedOption, storable, storable_option};
 
-/// What was decided.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Decision<'a> {
-    /// Whatever the event wanted was done by hand: its claim says so, and later copies are duplicates.
+    /// An operator handled the event manually. It is claimed, so later copies are duplicates.
     Settled,
-    /// Given up without a claim: it is no event, or its id was applied with another payload.
+    /// Discarded without a claim, because the message is malformed or conflicts with a claim.
+    // RENAME Dismissed Discarded
     Dismissed,
-    /// Given up for its age, by nobody's decision: a copy that comes later is held, or applied, like a new one.
+    /// Purged after the retention period. A later copy is treated as a new message.
+    // RENAME Forgotten Purged
     Forgotten,
-    /// Applied with this payload, JSON text, instead of its own.
+    /// Applied with this JSON payload instead of the original.
     Corrected(&'a str),
-    /// A message of the outbox was given up.
+    /// An outbox message was discarded.
+    // RENAME Unsent OutboxDiscarded
     Unsent,
 }
 
@@ -40,19 +40,15 @@ impl Decision<'_> {
     }
 }
 
-/// Who decides, and why.
+/// The operator's name and note, for the audit log.
 #[derive(Debug, Clone, Copy)]
 pub struct Operator<'a> {
-    /// His name, as far as is known.
     pub name: &'a str,
-    /// Why, in his words.
     pub note: &'a str,
 }
 
-/// A decision as it was written down.
 #[derive(Debug, Clone, PartialEq, Eq, Queryable, Selectable)]
 #[diesel(table_name = d)]
-#[allow(missing_docs)]
 pub struct HeldDecision {
     pub held_id: i64,
     pub queue: String,
@@ -70,16 +66,14 @@ pub struct HeldDecision {
     pub payload: Option<String>,
 }
 
-/// Takes a message out of `held_message` and writes down what was decided about it. Returns whether it was
-/// still held. Belongs in a transaction.
-///
-/// # Errors
-/// The database's.
+/// Deletes a held message and records the decision. Returns `false` if the message was no longer
+/// held. Must run in a transaction.
+// RENAME decide resolve_held
 pub fn decide(
     tx: &mut DbConnection,
     consumer: &str,
     message: &HeldMessage,
-    person: Operator<'_>,
+    operator: Operator<'_>,
     decision: Decision<'_>,
 ) -> QueryResult<bool> {
     let locked = lock(tx, &[message])?;
@@ -103,8 +97,8 @@ pub fn decide(
             d::detail.eq(storable(tx, &message.detail)?),
             d::copies.eq(message.copies),
             d::body_digest.eq(Sha256::digest(&message.body).as_slice()),
-            d::decided_by.eq(storable(tx, person.name)?),
-            d::note.eq(storable(tx, person.note)?),
+            d::decided_by.eq(storable(tx, operator.name)?),
+            d::note.eq(storable(tx, operator.note)?),
             d::decided_at.eq(chrono::Utc::now().naive_utc()),
             d::decision.eq(decision.as_str()),
             d::payload.eq(storable_option(tx, payload)?),
@@ -113,43 +107,7 @@ pub fn decide(
     Ok(true)
 }
 
-/// Writes down that messages of the outbox were given up, where an event's other decisions are found, too.
-///
-/// # Errors
-/// The database's.
-pub fn decide_unsent(
-    tx: &mut DbConnection,
-    consumer: &str,
-    messages: &[(OutboxMessage, String)],
-    person: Operator<'_>,
-) -> QueryResult<()> {
-    for (message, payload) in messages {
-        diesel::insert_into(d::table)
-            .values((
-                d::held_id.eq(message.id),
-                d::consumer.eq(consumer),
-                d::queue.eq(&message.target),
-                d::message_id.eq(hex(&message.message_key)),
-                d::event_id.eq(storable(tx, &message.event_id)?),
-                d::event_type.eq(storable(tx, &message.event_type)?),
-                d::reason.eq(&message.target),
-                d::detail.eq(storable(tx, &message.detail)?),
-                d::copies.eq(1),
-                d::body_digest.eq(Sha256::digest(payload).as_slice()),
-                d::decided_by.eq(storable(tx, person.name)?),
-                d::note.eq(storable(tx, person.note)?),
-                d::decided_at.eq(chrono::Utc::now().naive_utc()),
-                d::decision.eq(Decision::Unsent.as_str()),
-            ))
-            .execute(tx)?;
-    }
-    Ok(())
-}
-
-/// What was decided about messages of an event, oldest first.
-///
-/// # Errors
-/// The database's.
+/// The decisions about an event's messages, oldest first.
 pub fn decisions(
     tx: &mut DbConnection,
     consumer: &str,

@@ -1,0 +1,42 @@
+//! Static properties of a backend.
+
+use crate::sql::Dialect;
+
+/// The properties of a backend that are known without a connection.
+#[derive(Debug)]
+// RENAME Kind BackendInfo
+pub struct Kind {
+    /// The Cargo feature that enables the backend.
+    pub feature: &'static str,
+    pub dialect: Dialect,
+    pub has_time_types: bool,
+    /// Whether every date and time type accepts input with a UTC offset.
+    pub reads_time_offsets: bool,
+    /// Whether an upsert that updates one row reports two affected rows.
+    pub counts_upserts_twice: bool,
+    /// Whether a procedure can commit the transaction in which it is called.
+    pub procedures_commit: bool,
+    /// Whether only one transaction can write at a time.
+    pub has_one_writer: bool,
+    /// Whether the database is a server, with sessions and passwords, rather than a file.
+    pub is_server: bool,
+    /// Whether the URL must name a database because there is no default.
+    pub requires_database_name: bool,
+    /// The allowed URL parameters. Client libraries may ignore unknown ones, so a misspelt
+    /// `sslmode` would otherwise connect without encryption.
+    pub parameters: &'static [&'static str],
+    /// Converts a URL to the form that the client library expects.
+    pub connection_string: fn(&str) -> String,
+    /// Converts a URL to that of the scratch schema with the given name.
+    pub scratch_url: fn(&str, &str) -> String,
+    /// Whether a connection error means a wrong user name or password, which retrying cannot fix.
+    /// Takes the message, because the client libraries report no error code.
+    pub is_auth_failure: fn(&str) -> bool,
+}
+
+impl Kind {
+    /// The quote character for identifiers.
+    pub fn quote(&self) -> char {
+        if self.dialect != Dialect::Postgres { '`' } else { '"' }
+    }
+}

@@ -1,0 +1,167 @@
+//! Plans and runs the statements of a declared applier.
+
+#![allow(dead_code, reason = "each backend uses only some of these items")]
+
+use diesel::result::{Error, QueryResult};
+
+use super::traits::TransactionOps;
+use crate::sql::Statement;
+use crate::store::types::{ErrorClass, Target, Value};
+
+/// One statement of an applier, with its options.
+#[derive(Debug, Clone)]
+pub struct Step {
+    pub statement: Statement,
+    /// The number of rows that each execution must change, if it is checked.
+    pub rows: Option<usize>,
+    /// Its position among the applier's statements, from 1.
+    pub number: usize,
+    /// Whether it runs once for each element of an array instead of once per event.
+    pub repeats: bool,
+}
+
+/// Statements that each event runs in order, prepared for one database.
+#[derive(Debug, Clone, Default)]
+pub struct Plan {
+    /// The statements as they are sent.
+    pub steps: Vec<Step>,
+    /// For each step, a target for each occurrence of a parameter.
+    pub targets: Vec<Vec<Target>>,
+    /// MySQL and SQLite: a query that returns 1 while the column types are unchanged.
+    pub unchanged: String,
+    /// PostgreSQL: the block that runs a batch.
+    pub block: String,
+    /// Whether the server runs a whole batch in one round trip.
+    pub runs_on_server: bool,
+}
+
+/// The values with which one event runs one step.
+#[derive(Debug)]
+pub struct StepValues<'a> {
+    /// The number of executions: 1, unless the step repeats.
+    pub count: usize,
+    /// The values of all executions, one after the other.
+    pub values: Vec<Value<'a>>,
+}
+
+impl<'a> StepValues<'a> {
+    /// The values of each execution.
+    pub fn executions(&self) -> impl Iterator<Item = &[Value<'a>]> {
+        let width = self.values.len().checked_div(self.count).unwrap_or(0);
+        (0..self.count).map(move |index| &self.values[index * width..][..width])
+    }
+}
+
+/// How a database runs declared statements.
+pub trait ScriptOps {
+    /// Has the database validate the statements, and finds the types of their parameters.
+    fn plan(&mut self, steps: &[Step]) -> QueryResult<Plan>;
+
+    /// Whether the column types are still those of the plan. Databases on which they can change
+    /// later in the transaction check in [`Self::run`] instead.
+    fn is_current(&mut self, _: &Plan) -> QueryResult<bool> {
+        Ok(true)
+    }
+
+    /// Runs the plan for each event in order, in one round trip if the server can. Returns the
+    /// events that failed; the caller then rolls back and applies the others without them.
+    fn run(&mut self, plan: &Plan, events: &[&[StepValues<'_>]]) -> QueryResult<Vec<Failure>>;
+
+    /// Executes one statement for a dry run.
+    // RENAME show dry_run
+    fn show(
+        &mut self,
+        statement: &Statement,
+        targets: &[Target],
+        values: &[Value<'_>],
+    ) -> QueryResult<Shown>;
+
+    /// Runs a query, and returns the column `body` of its rows.
+    // RENAME bodies query_bodies
+    fn bodies(
+        &mut self,
+        statement: &Statement,
+        targets: &[Target],
+        values: &[Value<'_>],
+    ) -> QueryResult<Vec<String>>;
+
+    /// Executes a statement whose only parameter is a whole batch. Returns the affected row count.
+    // RENAME run_over execute_for_batch
+    fn run_over(&mut self, statement: &Statement, batch: &Value<'_>) -> QueryResult<usize>;
+}
+
+/// An event whose statements failed.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Failure {
+    /// The event's index in the batch.
+    pub event: usize,
+    pub class: ErrorClass,
+    pub reason: String,
+}
+
+/// Forces a retry, because the values were converted for column types that have since changed.
+pub fn columns_changed() -> Error {
+    Error::QueryBuilderError("a column's type changed after the statement was prepared".into())
+}
+
+/// The result of one statement in a dry run.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+// RENAME Shown StatementOutput
+pub struct Shown {
+    /// The number of rows changed or returned.
+    pub changed: usize,
+    /// The rows as JSON (PostgreSQL only).
+    pub rows: Vec<String>,
+}
+
+impl Plan {
+    /// Runs one event's statements one at a time. Returns why the event failed, if it did.
+    ///
+    /// # Errors
+    /// A database error that the event did not cause.
+    pub(super) fn run_event<C: TransactionOps>(
+        &self,
+        connection: &mut C,
+        event: &[StepValues<'_>],
+        execute: impl Fn(&mut C, &Statement, &[Value<'_>]) -> QueryResult<usize>,
+    ) -> QueryResult<Option<(ErrorClass, String)>> {
+        for (step, values) in self.steps.iter().zip(event) {
+            for values in values.executions() {
+                let result = execute(connection, &step.statement, values);
+                if let Some(failure) = step.check_result(connection, result)? {
+                    return Ok(Some(failure));
+                }
+            }
+        }
+        Ok(None)
+    }
+}
+
+impl Step {
+    /// The failure of an execution that changed an unexpected number of rows.
+    pub fn wrong_count(&self, changed: usize) -> Option<(ErrorClass, String)> {
+        let (number, rows) = (self.number, self.rows.filter(|rows| *rows != changed)?);
+        Some((
+            ErrorClass::Later,
+            format!("statement {number} changed {changed} rows instead of {rows}"),
+        ))
+    }
+
+    /// Returns the event's failure, if any, given the result of one execution. Errors that the
+    /// event did not cause are propagated.
+    fn check_result(
+        &self,
+        connection: &mut impl TransactionOps,
+        result: QueryResult<usize>,
+    ) -> QueryResult<Option<(ErrorClass, String)>> {
+        match result {
+            Ok(changed) => Ok(self.wrong_count(changed)),
+            Err(error) => match connection.class_of(&error) {
+                class @ (ErrorClass::Never | ErrorClass::Later) => {
+                    Ok(Some((class, error.to_string())))
+                }
+                _ => Err(error),
+            },
+        }
+    }
+}

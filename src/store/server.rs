@@ -1,0 +1,23 @@
+//! Queries about the database server.
+
+use super::connection::DbConnection;
+use super::pool::Store;
+use crate::event::Zone;
+
+/// The zone that the server gives to other sessions of this user; UTC on SQLite. `None` if the
+/// server is unreachable, or has daylight saving time without reporting an IANA name. Blocks.
+pub fn server_time_zone(store: &Store) -> Option<Zone> {
+    store.default_zone().ok().flatten()
+}
+
+/// The maximum number of concurrent connections for this user; `None` if unlimited.
+pub fn connection_limit(tx: &mut DbConnection) -> diesel::QueryResult<Option<u32>> {
+    let limit = tx.database().connection_limit()?;
+    Ok(limit.and_then(|limit| limit.try_into().ok()))
+}
+
+/// One warning for each server setting that would break a guarantee of hapax.
+// RENAME concerns server_warnings
+pub fn concerns(tx: &mut DbConnection) -> diesel::QueryResult<Vec<String>> {
+    tx.database().warnings()
+}

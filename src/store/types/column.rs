@@ -1,0 +1,100 @@
+//! The types that statements require of their parameters, independent of the backend.
+
+use std::ops::RangeInclusive;
+use std::sync::Arc;
+
+use crate::event::Zone;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum TimeType {
+    Date,
+    TimeOfDay,
+    /// A date and time without a zone.
+    DateTime,
+    /// Either of `Date` and `DateTime`, as in `day < :value` on MySQL and SQLite.
+    DateOrDateTime,
+    /// An instant that is sent with its offset: PostgreSQL's `timestamptz`.
+    Instant,
+    /// An instant that is sent as a local time in the session's zone: MySQL's `TIMESTAMP`.
+    SessionInstant(Zone),
+}
+
+/// The characters of a character set that does not cover all of Unicode.
+#[derive(Debug, PartialEq, Eq)]
+pub struct Repertoire {
+    /// The database's name for the character set.
+    pub name: String,
+    /// Its characters outside ASCII, in ascending order.
+    pub characters: Vec<char>,
+}
+
+/// The type that a value is converted to.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub enum ColumnType {
+    /// Not known, on a database that rounds or coerces without an error.
+    #[default]
+    Unknown,
+    /// A type that the database validates itself.
+    Other,
+    /// A whole number, within the range if one is given.
+    Integer(Option<RangeInclusive<i128>>),
+    /// A number with at most this many digits before the point, if a limit is given.
+    Number(Option<usize>),
+    /// A decimal column on SQLite, which stores it as a 64-bit integer or a double.
+    DoubleDecimal,
+    Text {
+        max_chars: Option<usize>,
+        /// The character set, if it does not cover all of Unicode.
+        repertoire: Option<Arc<Repertoire>>,
+    },
+    /// MySQL's ENUM or SET. [`ParameterTarget::sql_type`] lists the allowed values.
+    Enum,
+    /// PostgreSQL's boolean.
+    Boolean,
+    /// PostgreSQL's UUID.
+    Uuid,
+    Bytes,
+    Json,
+    /// The input of a JSON function or operator.
+    JsonDocument,
+    Time(TimeType),
+    /// A PostgreSQL array with this element type.
+    Array(Box<Target>),
+}
+
+impl ColumnType {
+    /// Text without restrictions.
+    pub const TEXT: Self = Self::Text { max_chars: None, repertoire: None };
+
+    /// A signed integer of this size.
+    pub fn signed(bits: u32) -> Self {
+        Self::Integer(Some(-(1 << (bits - 1))..=(1 << (bits - 1)) - 1))
+    }
+
+    pub fn is_numeric(&self) -> bool {
+        matches!(self, Self::Integer(_) | Self::Number(_) | Self::DoubleDecimal)
+    }
+}
+
+/// What a statement needs for one occurrence of a parameter.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+// RENAME Target ParameterTarget
+pub struct Target {
+    /// The type that the value is converted to.
+    pub column_type: ColumnType,
+    /// The database's name for the type; empty if unknown. PostgreSQL binds the value as this type.
+    pub sql_type: String,
+    /// Whether the statement calculates with the value.
+    pub is_operand: bool,
+    /// Whether the statement may replace the value first, as in `NULLIF(:value, '')`.
+    pub is_conditional: bool,
+    /// Whether the database accepts `0000-00-00` here.
+    pub allows_zero_date: bool,
+}
+
+impl Target {
+    /// A target of this type with no flags set.
+    pub fn new(column_type: ColumnType, sql_type: &str) -> Self {
+        Self { column_type, sql_type: sql_type.to_owned(), ..Self::default() }
+    }
+}

@@ -1,0 +1,134 @@
+//! Database errors and their classification.
+
+use diesel::result::{DatabaseErrorKind, Error};
+
+/// Determines how a database error is handled.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ErrorClass {
+    /// Retrying cannot help: an invalid value, or a CHECK or NOT NULL violation.
+    // RENAME Never Permanent
+    Never,
+    /// A retry may succeed: a timeout, or a row or table that does not exist yet.
+    // RENAME Later Transient
+    Later,
+    /// A deadlock or lock timeout.
+    Contended,
+    /// The transaction ended prematurely, and its changes may have been committed.
+    // RENAME Ended InDoubt
+    Ended,
+    /// The connection was lost. The database may still be reachable on another one.
+    // RENAME Lost ConnectionLost
+    Lost,
+    /// The database cannot apply any event.
+    // RENAME Down Unavailable
+    Down,
+}
+
+/// Why hapax could not commit a transaction although no statement reported an error.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+pub enum NotCommitted {
+    /// An applier committed or rolled back, or ignored an error that ended the transaction.
+    #[error(
+        "the transaction ended before hapax could commit it: the applier ignored a database \
+         error, or ran a statement that commits or rolls back"
+    )]
+    // RENAME EndedWithin EndedByApplier
+    EndedWithin,
+    /// An applier ignored an error that left the transaction in the aborted state.
+    #[error(
+        "the applier ignored a database error, so nothing was committed; return every database \
+         error from the applier"
+    )]
+    // RENAME Swallowed ErrorIgnored
+    Swallowed,
+    #[error(
+        "the applier left a nested transaction open; use diesel's `transaction` method, which \
+         always closes it"
+    )]
+    NestedLeftOpen,
+    /// The event type's horizon or event time source changed concurrently.
+    #[error("the event type's retention policy changed during the transaction")]
+    // RENAME RulesChanged RetentionChanged
+    RulesChanged,
+    /// The SQLite file is no longer the one that the connection opened.
+    #[error("the database file was replaced or removed while it was in use")]
+    // RENAME Moved FileReplaced
+    Moved,
+}
+
+impl NotCommitted {
+    pub fn into_error(self) -> Error {
+        Error::QueryBuilderError(Box::new(self))
+    }
+
+    // RENAME is_in matches
+    pub fn is_in(self, error: &Error) -> bool {
+        Self::in_error(error) == Some(self)
+    }
+
+    fn in_error(error: &Error) -> Option<Self> {
+        match error {
+            Error::QueryBuilderError(inner) => inner.downcast_ref::<Self>().copied(),
+            _ => None,
+        }
+    }
+
+    fn class(self) -> ErrorClass {
+        match self {
+            Self::EndedWithin => ErrorClass::Ended,
+            Self::Swallowed | Self::NestedLeftOpen | Self::RulesChanged => ErrorClass::Later,
+            Self::Moved => ErrorClass::Lost,
+        }
+    }
+}
+
+/// Classifies the errors that mean the same on every backend.
+pub fn classify_common(error: &Error) -> Option<ErrorClass> {
+    if let Some(reason) = NotCommitted::in_error(error) {
+        return Some(reason.class());
+    }
+    match error {
+        // Decided by kind, because later statements may have cleared the server's error code.
+        Error::DatabaseError(DatabaseErrorKind::SerializationFailure, _) => {
+            Some(ErrorClass::Contended)
+        }
+        Error::DatabaseError(..) => None,
+        Error::BrokenTransactionManager
+        | Error::RollbackErrorOnCommit { .. }
+        | Error::AlreadyInTransaction
+        | Error::NotInTransaction => Some(ErrorClass::Lost),
+        Error::InvalidCString(_) | Error::SerializationError(_) | Error::NotFound => {
+            Some(ErrorClass::Never)
+        }
+        _ => Some(ErrorClass::Later),
+    }
+}
+
+/// The error with which a transaction's closure requests a rollback.
+#[derive(Debug)]
+pub enum Abort<R> {
+    Database(Error),
+    /// The caller's own reason for rolling back.
+    Refused(R),
+}
+
+impl<R> From<Error> for Abort<R> {
+    fn from(error: Error) -> Self {
+        Self::Database(error)
+    }
+}
+
+#[derive(Debug, thiserror::Error)]
+#[error("{error}")]
+pub struct DatabaseError {
+    pub class: ErrorClass,
+    #[source]
+    pub error: Error,
+}
+
+/// Why a transaction was rolled back. Like [`Abort`], but database errors are classified.
+#[derive(Debug)]
+pub enum Aborted<R> {
+    Database(DatabaseError),
+    Refused(R),
+}
