@@ -22,7 +22,6 @@ pub enum Action {
 }
 
 impl Action {
-    /// The value of the column `action`.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Paused => "paused",

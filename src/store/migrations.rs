@@ -15,6 +15,8 @@ use super::connection::{DbConnection, MultiBackend};
 use super::pool::Store;
 use super::session::with_migration_lock;
 
+type BoxedMigration = Box<dyn Migration<MultiBackend>>;
+
 /// The history of hapax's migrations. It is separate from diesel's table, so that hapax's versions
 /// cannot collide with the user's.
 const HISTORY: &str = "hapax_migration";
@@ -79,7 +81,7 @@ fn run_pending(connection: &mut DbConnection) -> MigrationResult<Vec<String>> {
 /// table.
 fn create_history(
     connection: &mut DbConnection,
-    migrations: &[Box<dyn Migration<MultiBackend>>],
+    migrations: &[BoxedMigration],
 ) -> MigrationResult<()> {
     if connection.database().has_table(HISTORY)? {
         return Ok(());
@@ -104,7 +106,7 @@ fn create_history(
 }
 
 /// Sorts by version, the order in which diesel runs migrations.
-fn ordered(source: &EmbeddedMigrations) -> MigrationResult<Vec<Box<dyn Migration<MultiBackend>>>> {
+fn ordered(source: &EmbeddedMigrations) -> MigrationResult<Vec<BoxedMigration>> {
     let mut migrations = MigrationSource::<MultiBackend>::migrations(source)?;
     migrations.sort_by_cached_key(|migration| migration.name().version().to_string());
     Ok(migrations)
@@ -166,7 +168,7 @@ pub fn migrate_user(
 struct Borrowed<'a>(&'a EmbeddedMigrations);
 
 impl MigrationSource<MultiBackend> for Borrowed<'_> {
-    fn migrations(&self) -> MigrationResult<Vec<Box<dyn Migration<MultiBackend>>>> {
+    fn migrations(&self) -> MigrationResult<Vec<BoxedMigration>> {
         self.0.migrations()
     }
 }

@@ -5,7 +5,6 @@ use diesel::prelude::*;
 use super::connection::DbConnection;
 use super::schema::hapax_queue as q;
 
-/// The recorded id settings of a queue.
 pub fn recorded_id_settings(
     tx: &mut DbConnection,
     consumer: &str,
@@ -15,9 +14,7 @@ pub fn recorded_id_settings(
 }
 
 /// Records the id settings of a queue, and returns the previous ones.
-///
-/// # Errors
-/// A unique violation if another instance records the queue for the first time concurrently.
+/// Fails with a unique violation if another instance inserts the queue concurrently.
 pub fn record_id_settings(
     tx: &mut DbConnection,
     consumer: &str,

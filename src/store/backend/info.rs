@@ -35,7 +35,6 @@ pub struct Kind {
 }
 
 impl Kind {
-    /// The quote character for identifiers.
     pub fn quote(&self) -> char {
         if self.dialect != Dialect::Postgres { '`' } else { '"' }
     }

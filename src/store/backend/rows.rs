@@ -3,9 +3,11 @@
 #![allow(dead_code, reason = "each backend uses only some of these items")]
 
 use chrono::NaiveDateTime;
-use diesel::result::QueryResult;
+use diesel::result::{Error, QueryResult};
 use diesel::sql_types::{BigInt, Bool, Integer, Text, Timestamp};
 use diesel::{Connection, QueryableByName};
+
+use crate::store::types::Hash;
 
 #[derive(QueryableByName)]
 pub struct NumberRow {
@@ -59,4 +61,8 @@ pub fn on_primary<C: Connection, T>(
     read: impl FnOnce(&mut C) -> QueryResult<T>,
 ) -> QueryResult<T> {
     connection.transaction(read)
+}
+
+pub fn hash(bytes: &[u8]) -> QueryResult<Hash> {
+    bytes.try_into().map_err(|error| Error::DeserializationError(Box::new(error)))
 }

@@ -45,7 +45,6 @@ pub struct StepValues<'a> {
 }
 
 impl<'a> StepValues<'a> {
-    /// The values of each execution.
     pub fn executions(&self) -> impl Iterator<Item = &[Value<'a>]> {
         let width = self.values.len().checked_div(self.count).unwrap_or(0);
         (0..self.count).map(move |index| &self.values[index * width..][..width])
@@ -116,9 +115,7 @@ pub struct Shown {
 
 impl Plan {
     /// Runs one event's statements one at a time. Returns why the event failed, if it did.
-    ///
-    /// # Errors
-    /// A database error that the event did not cause.
+    /// Errors that the event did not cause are propagated.
     pub(super) fn run_event<C: TransactionOps>(
         &self,
         connection: &mut C,

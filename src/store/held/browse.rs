@@ -4,7 +4,7 @@ use chrono::NaiveDateTime;
 use diesel::prelude::*;
 
 use crate::outcome::HoldReason;
-use crate::store::connection::DbConnection;
+use crate::store::connection::{DbConnection, MultiBackend};
 use crate::store::schema::held_message as h;
 use crate::store::skip_scan::unknown_names;
 use crate::store::text::{Decoded, DecodedOption, storable, storable_option};
@@ -81,29 +81,29 @@ pub struct HeldFilter {
 
 /// Up to `limit` held messages, oldest first.
 pub fn list_held(
-    connection: &mut DbConnection,
+    tx: &mut DbConnection,
     consumer: &str,
     filter: &HeldFilter,
     limit: i64,
 ) -> QueryResult<Vec<HeldMessage>> {
-    filtered(connection, consumer, filter, limit)?.select(HeldMessage::as_select()).load(connection)
+    filtered(tx, consumer, filter, limit)?.select(HeldMessage::as_select()).load(tx)
 }
 
 /// Like [`list_held`], without the bodies.
 // RENAME brief_held list_held_brief
 pub fn brief_held(
-    connection: &mut DbConnection,
+    tx: &mut DbConnection,
     consumer: &str,
     filter: &HeldFilter,
     limit: i64,
 ) -> QueryResult<Vec<HeldBrief>> {
-    filtered(connection, consumer, filter, limit)?.select(HeldBrief::as_select()).load(connection)
+    filtered(tx, consumer, filter, limit)?.select(HeldBrief::as_select()).load(tx)
 }
 
-type HeldQuery<'a> = h::BoxedQuery<'a, <DbConnection as Connection>::Backend>;
+type HeldQuery<'a> = h::BoxedQuery<'a, MultiBackend>;
 
 fn filtered<'a>(
-    connection: &mut DbConnection,
+    tx: &mut DbConnection,
     consumer: &'a str,
     filter: &'a HeldFilter,
     limit: i64,
@@ -118,7 +118,7 @@ fn filtered<'a>(
         query = query.filter(h::queue.eq(queue));
     }
     if let Some(event_type) = &filter.event_type {
-        query = query.filter(h::event_type.eq(storable(connection, event_type)?));
+        query = query.filter(h::event_type.eq(storable(tx, event_type)?));
     }
     if let Some(cause) = filter.cause {
         query = query.filter(h::cause.eq(cause));
@@ -152,7 +152,7 @@ fn filtered<'a>(
 }
 
 pub fn find_held(
-    connection: &mut DbConnection,
+    tx: &mut DbConnection,
     consumer: &str,
     id: i64,
 ) -> QueryResult<Option<HeldMessage>> {
@@ -160,12 +160,12 @@ pub fn find_held(
         .filter(h::consumer.eq(consumer))
         .filter(h::id.eq(id))
         .select(HeldMessage::as_select())
-        .first(connection)
+        .first(tx)
         .optional()
 }
 
 pub fn find_by_hold_key(
-    connection: &mut DbConnection,
+    tx: &mut DbConnection,
     consumer: &str,
     queue: &str,
     hold_key: &[u8],
@@ -173,13 +173,13 @@ pub fn find_by_hold_key(
     h::table
         .filter(h::consumer.eq(consumer).and(h::queue.eq(queue)).and(h::hold_key.eq(hold_key)))
         .select(HeldMessage::as_select())
-        .first(connection)
+        .first(tx)
         .optional()
 }
 
 /// The id of the newest message with this cause.
 pub fn newest_of_cause(
-    connection: &mut DbConnection,
+    tx: &mut DbConnection,
     consumer: &str,
     cause: i64,
 ) -> QueryResult<Option<i64>> {
@@ -188,7 +188,7 @@ pub fn newest_of_cause(
         .filter(h::cause.eq(cause))
         .order((h::cause.desc(), h::id.desc()))
         .select(h::id)
-        .first(connection)
+        .first(tx)
         .optional()
 }
 

@@ -28,7 +28,6 @@ pub enum Decision<'a> {
 }
 
 impl Decision<'_> {
-    /// The value of the column `decision`.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Settled => "settled",

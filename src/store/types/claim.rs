@@ -93,7 +93,6 @@ pub struct KnownClaim {
 pub enum Claim {
     /// The row is new, so this transaction must apply the event.
     Fresh,
-    /// The event was claimed before.
     Known(KnownClaim),
     /// The row existed but was purged before it could be read. The transaction must be retried.
     Vanished,

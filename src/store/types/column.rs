@@ -63,10 +63,8 @@ pub enum ColumnType {
 }
 
 impl ColumnType {
-    /// Text without restrictions.
     pub const TEXT: Self = Self::Text { max_chars: None, repertoire: None };
 
-    /// A signed integer of this size.
     pub fn signed(bits: u32) -> Self {
         Self::Integer(Some(-(1 << (bits - 1))..=(1 << (bits - 1)) - 1))
     }
@@ -80,7 +78,6 @@ impl ColumnType {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 // RENAME Target ParameterTarget
 pub struct Target {
-    /// The type that the value is converted to.
     pub column_type: ColumnType,
     /// The database's name for the type; empty if unknown. PostgreSQL binds the value as this type.
     pub sql_type: String,
@@ -93,7 +90,6 @@ pub struct Target {
 }
 
 impl Target {
-    /// A target of this type with no flags set.
     pub fn new(column_type: ColumnType, sql_type: &str) -> Self {
         Self { column_type, sql_type: sql_type.to_owned(), ..Self::default() }
     }

@@ -1,5 +1,3 @@
-//! Claims on MySQL and MariaDB.
-
 use std::collections::{HashMap, HashSet};
 use std::fmt::Write;
 
@@ -13,7 +11,7 @@ use diesel::sql_types::{BigInt, Binary, Integer, Nullable, Text, Timestamp};
 
 use super::packet;
 use crate::event::hex;
-use crate::store::backend::rows::{NumberRow, TimeRow};
+use crate::store::backend::rows::{NumberRow, TimeRow, hash};
 use crate::store::backend::traits::ClaimOps;
 use crate::store::schema::processed_event_payload;
 use crate::store::types::{
@@ -61,18 +59,15 @@ impl ClaimOps for MysqlConnection {
         .bind::<Binary, _>(key.bytes.as_slice())
         .get_result(self)
         .optional()?;
-        found
-            .map(|row| {
-                Ok(StoredClaim {
-                    claim: known(&row.digest, row.event_time, row.is_unclear)?,
-                    event_type: row.event_type,
-                    message_id: row.message_id,
-                    occurred_at: row.occurred_at,
-                    processed_at: row.processed_at,
-                    payload: row.payload,
-                })
-            })
-            .transpose()
+        let Some(row) = found else { return Ok(None) };
+        Ok(Some(StoredClaim {
+            claim: known(&row.digest, row.event_time, row.is_unclear)?,
+            event_type: row.event_type,
+            message_id: row.message_id,
+            occurred_at: row.occurred_at,
+            processed_at: row.processed_at,
+            payload: row.payload,
+        }))
     }
 
     fn index_event_times(&mut self, claims: &[DatedClaim]) -> QueryResult<()> {
@@ -144,12 +139,8 @@ impl ClaimOps for MysqlConnection {
         .bind::<BigInt, _>(limit)
         .load(self)?;
         let Some(DatedKey { event_time: last, .. }) = old.last() else { return Ok(0) };
-        let mut keys = String::new();
-        for (index, key) in old.iter().enumerate() {
-            keys.push_str(if index == 0 { "x'" } else { ", x'" });
-            push_hex(&mut keys, &key.event_key);
-            keys.push('\'');
-        }
+        let keys: Vec<_> = old.iter().map(|key| format!("x'{}'", hex(&key.event_key))).collect();
+        let keys = keys.join(", ");
         for (table, more) in [
             ("processed_event_payload", String::new()),
             ("processed_event", String::new()),
@@ -191,16 +182,12 @@ fn is_known_claim(error: &Error) -> bool {
     }
 }
 
-pub fn push_hex(sql: &mut String, bytes: &[u8]) {
-    sql.push_str(&hex(bytes));
-}
-
 /// Appends an INSERT into `processed_event_time`, unless `claims` is empty.
 pub fn push_event_times(sql: &mut String, claims: &[DatedClaim]) {
     for (index, DatedClaim { event_type, key, event_time }) in claims.iter().enumerate() {
         let begin = if index == 0 { "INSERT INTO processed_event_time VALUES " } else { ", " };
         _ = write!(sql, "{begin}({event_type}, '{}', x'", event_time.format("%F %T%.6f"));
-        push_hex(sql, &key.bytes);
+        sql.push_str(&hex(&key.bytes));
         sql.push_str("')");
     }
     if !claims.is_empty() {
@@ -214,10 +201,6 @@ fn known(
     is_unclear: i64,
 ) -> QueryResult<KnownClaim> {
     Ok(KnownClaim { digest: hash(digest)?, event_time, is_unclear: is_unclear != 0 })
-}
-
-fn hash(bytes: &[u8]) -> QueryResult<Hash> {
-    bytes.try_into().map_err(|error| Error::DeserializationError(Box::new(error)))
 }
 
 /// Tests whether the claim `p` was committed prematurely. The caller adds the closing parenthesis.

@@ -1,5 +1,3 @@
-//! Classifies MySQL and MariaDB errors.
-
 use crate::store::types::ErrorClass;
 
 /// The numbers are from MariaDB's `errmsg-utf8.txt` and MySQL's `messages_to_clients.txt`.

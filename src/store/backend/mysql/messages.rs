@@ -1,5 +1,3 @@
-//! Held and outbox messages on MySQL and MariaDB.
-
 use diesel::connection::SimpleConnection;
 use diesel::mysql::Mysql;
 use diesel::prelude::*;

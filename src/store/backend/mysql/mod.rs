@@ -1,5 +1,3 @@
-//! The MySQL and MariaDB backend.
-
 mod block;
 mod claims;
 mod connect;

@@ -1,5 +1,3 @@
-//! Migrations and schema introspection on MySQL and MariaDB.
-
 use diesel::connection::SimpleConnection;
 use diesel::prelude::*;
 use diesel::result::Error;

@@ -1,5 +1,3 @@
-//! Server checks on MySQL and MariaDB.
-
 use std::collections::HashMap;
 
 use chrono::NaiveDateTime;

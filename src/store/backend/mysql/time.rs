@@ -1,5 +1,3 @@
-//! Time zones on MySQL and MariaDB.
-
 use diesel::prelude::*;
 use diesel::result::Error;
 

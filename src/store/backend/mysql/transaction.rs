@@ -1,15 +1,13 @@
-//! Transactions on MySQL and MariaDB.
-
 use std::fmt::Write;
 
 use diesel::connection::{AnsiTransactionManager, SimpleConnection, TransactionManager};
 use diesel::prelude::*;
 use diesel::result::{DatabaseErrorKind, Error};
 
-use super::claims::{push_event_times, push_hex};
+use super::claims::push_event_times;
 use super::errors::classify_error_number;
 use super::{sql_mode, time};
-use crate::event::Zone;
+use crate::event::{Zone, hex};
 use crate::store::backend::rows::NumberRow;
 use crate::store::backend::traits::TransactionOps;
 use crate::store::types::{ErrorClass, Frame, NotCommitted};
@@ -85,7 +83,7 @@ impl TransactionOps for MysqlConnection {
         if !context.claims.is_empty() {
             let number = context.number;
             _ = write!(sql, "; INSERT INTO processed_event_open VALUES ({number}, x'");
-            context.claims.iter().for_each(|key| push_hex(&mut sql, &key.bytes));
+            context.claims.iter().for_each(|key| sql.push_str(&hex(&key.bytes)));
             sql.push_str("')");
         }
         AnsiTransactionManager::begin_transaction_sql(self, &sql)

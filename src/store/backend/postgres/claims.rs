@@ -1,5 +1,3 @@
-//! Claims on PostgreSQL.
-
 use std::collections::{HashMap, HashSet};
 
 use chrono::NaiveDateTime;

@@ -1,5 +1,3 @@
-//! Opens PostgreSQL connections.
-
 use std::path::Path;
 
 use diesel::prelude::*;

@@ -1,5 +1,3 @@
-//! Classifies PostgreSQL errors.
-
 use diesel::result::Error;
 
 use crate::store::types::ErrorClass;

@@ -1,5 +1,3 @@
-//! Held and outbox messages on PostgreSQL.
-
 use chrono::NaiveDateTime;
 use diesel::connection::SimpleConnection;
 use diesel::pg::Pg;

@@ -1,5 +1,3 @@
-//! The PostgreSQL backend.
-
 mod block;
 mod claims;
 mod connect;

@@ -1,5 +1,3 @@
-//! Migrations and schema introspection on PostgreSQL.
-
 use std::time::{Duration, Instant};
 
 use diesel::connection::{AnsiTransactionManager, SimpleConnection, TransactionManager};

@@ -1,5 +1,3 @@
-//! Server checks on PostgreSQL.
-
 use chrono::NaiveDateTime;
 use diesel::prelude::*;
 

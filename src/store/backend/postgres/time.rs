@@ -1,5 +1,3 @@
-//! Time zones on PostgreSQL.
-
 use diesel::connection::SimpleConnection;
 use diesel::prelude::*;
 

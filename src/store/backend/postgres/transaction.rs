@@ -1,5 +1,3 @@
-//! Transactions on PostgreSQL.
-
 use diesel::connection::{AnsiTransactionManager, CacheSize, SimpleConnection};
 use diesel::prelude::*;
 use diesel::result::{DatabaseErrorKind, Error};

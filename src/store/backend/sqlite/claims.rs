@@ -1,14 +1,12 @@
-//! Claims on SQLite.
-
 use chrono::{DateTime, NaiveDateTime, Utc};
 use diesel::prelude::*;
-use diesel::result::Error;
 use diesel::sql_types::{BigInt, Binary, Integer, Nullable, Text};
 
+use crate::store::backend::rows::hash;
 use crate::store::backend::traits::ClaimOps;
 use crate::store::schema::processed_event_payload;
 use crate::store::types::{
-    ClaimResults, EventKey, Frame, Hash, KnownClaim, NewClaim, NewPayload, StoredClaim,
+    ClaimResults, EventKey, Frame, KnownClaim, NewClaim, NewPayload, StoredClaim,
 };
 
 diesel::table! {
@@ -67,18 +65,15 @@ impl ClaimOps for SqliteConnection {
         .bind::<Binary, _>(key.bytes.as_slice())
         .get_result(self)
         .optional()?;
-        found
-            .map(|row| {
-                Ok(StoredClaim {
-                    claim: known(&row.digest, row.event_time)?,
-                    event_type: row.event_type,
-                    message_id: row.message_id,
-                    occurred_at: row.occurred_at.and_then(time),
-                    processed_at: time(row.processed_at).unwrap_or_default(),
-                    payload: row.payload,
-                })
-            })
-            .transpose()
+        let Some(row) = found else { return Ok(None) };
+        Ok(Some(StoredClaim {
+            claim: known(&row.digest, row.event_time)?,
+            event_type: row.event_type,
+            message_id: row.message_id,
+            occurred_at: row.occurred_at.and_then(time),
+            processed_at: time(row.processed_at).unwrap_or_default(),
+            payload: row.payload,
+        }))
     }
 
     fn delete_claim(
@@ -141,9 +136,11 @@ fn time(micros: i64) -> Option<NaiveDateTime> {
 }
 
 fn known(digest: &[u8], event_time: Option<i64>) -> QueryResult<KnownClaim> {
-    let digest: Hash =
-        digest.try_into().map_err(|error| Error::DeserializationError(Box::new(error)))?;
-    Ok(KnownClaim { digest, event_time: event_time.and_then(time), is_unclear: false })
+    Ok(KnownClaim {
+        digest: hash(digest)?,
+        event_time: event_time.and_then(time),
+        is_unclear: false,
+    })
 }
 
 #[derive(QueryableByName)]

@@ -1,5 +1,3 @@
-//! Opens SQLite connections.
-
 use diesel::connection::SimpleConnection;
 use diesel::prelude::*;
 

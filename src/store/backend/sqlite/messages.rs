@@ -1,5 +1,3 @@
-//! Held and outbox messages on SQLite.
-
 use chrono::{TimeDelta, Utc};
 use diesel::prelude::*;
 

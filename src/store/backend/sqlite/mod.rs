@@ -1,5 +1,3 @@
-//! The SQLite backend.
-
 mod claims;
 mod connect;
 mod messages;

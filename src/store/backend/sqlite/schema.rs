@@ -1,5 +1,3 @@
-//! Migrations and schema introspection on SQLite.
-
 use diesel::connection::{AnsiTransactionManager, SimpleConnection};
 use diesel::prelude::*;
 use diesel::sql_types::Text;

@@ -1,5 +1,3 @@
-//! Server checks on SQLite.
-
 use chrono::{NaiveDateTime, Utc};
 use diesel::prelude::*;
 

@@ -1,5 +1,3 @@
-//! Transactions on SQLite.
-
 use diesel::connection::{AnsiTransactionManager, SimpleConnection};
 use diesel::prelude::*;
 use diesel::result::{DatabaseErrorKind, Error};
