@@ -1,4 +1,4 @@
-//! Many events by one statement, on PostgreSQL's own connection, which has upserts.
+//! Applies a batch of events with one upsert, using a PostgreSQL connection directly.
 //!
 //!     cargo run --example inventory -- run --config inventory.toml
 
@@ -35,8 +35,8 @@ impl Applier<PgConnection> for MoveStock {
     }
 }
 
-/// An upsert takes each row once, so what is for the same one is summed up; in order, so that two transactions never wait for
-/// each other.
+/// Sums the quantities per SKU, because an upsert can change each row only once. Sorting the rows
+/// prevents deadlocks between concurrent batches.
 fn move_all<'a>(
     tx: &mut PgConnection,
     moves: impl IntoIterator<Item = &'a Moved>,
@@ -67,7 +67,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn postgres_has_the_same_stock_whatever_happens() {
+    fn postgres_applies_stock_moves_exactly_once() {
         let schema = "CREATE TABLE stock (sku TEXT PRIMARY KEY, quantity BIGINT NOT NULL)";
         let moved = |(id, (sku, quantity)): (usize, (&str, i64))| {
             let payload = format!(r#"{{"sku": "{sku}", "quantity": {quantity}}}"#);
@@ -75,7 +75,7 @@ mod tests {
         };
         let events =
             [("cup", 5), ("pot", 2), ("cup", -3), ("cup", 1)].into_iter().enumerate().map(moved);
-        let url = std::env::var("TEST_POSTGRES_URL").expect("tests/run sets it");
+        let url = std::env::var("TEST_POSTGRES_URL").expect("TEST_POSTGRES_URL must be set");
         hapax::test::on(&url).exactly_once(service, schema, events);
     }
 }

@@ -1,4 +1,4 @@
-//! Events that need each other: an item can come before its order, and waits for it.
+//! Dependent events: an item that arrives before its order is retried until the order exists.
 //!
 //!     cargo run --example orders -- dev --config orders.toml
 
@@ -27,7 +27,7 @@ struct Placed {
     customer: String,
 }
 
-/// The payload is a row, too.
+/// The payload is also inserted as a row.
 #[derive(serde::Deserialize, Insertable)]
 #[diesel(table_name = order_item)]
 struct ItemAdded {
@@ -50,7 +50,7 @@ fn add_item(tx: &mut Tx, event: &Event<ItemAdded>) -> Result<(), Error> {
         .set(orders::total.eq(orders::total + event.price))
         .execute(tx)?;
     if changed == 0 {
-        return Err(Error::retry(format!("the order {} has yet to come", event.order_id)));
+        return Err(Error::retry(format!("order {} does not exist yet", event.order_id)));
     }
     diesel::insert_into(order_item::table).values(&event.payload).execute(tx)?;
     Ok(())
@@ -83,7 +83,7 @@ mod tests {
     #[test]
     fn an_item_waits_for_its_order() {
         let world = world(service(), SCHEMA);
-        let waits = Verdict::Retried("the order 7 has yet to come".into());
+        let waits = Verdict::Retried("order 7 does not exist yet".into());
         assert_eq!(world.deliver(CUP), waits);
         assert_eq!(world.deliver(PLACED), Verdict::Applied);
         assert_eq!(world.deliver(CUP), Verdict::Applied);
@@ -92,7 +92,7 @@ mod tests {
     }
 
     #[test]
-    fn orders_are_the_same_whatever_happens() {
+    fn orders_are_applied_exactly_once_in_any_order() {
         exactly_once(service, SCHEMA, [PLACED, CUP, POT]);
         in_any_order(service, SCHEMA, [PLACED, CUP, POT]);
     }

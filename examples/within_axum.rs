@@ -1,4 +1,4 @@
-//! hapax within a web service: one process, one readiness, one end.
+//! Embeds hapax in an axum server, with a shared readiness check and graceful shutdown.
 
 use std::error::Error;
 use std::future::Future;
@@ -32,10 +32,11 @@ fn award(tx: &mut Tx, event: &Event<Awarded>) -> Result<(), hapax::Error> {
 }
 
 async fn ready(State(events): State<RunningService>) -> Result<&'static str, (StatusCode, String)> {
-    let troubles = events.troubles().await;
-    match troubles.is_empty() {
-        true => Ok("ready\n"),
-        false => Err((StatusCode::SERVICE_UNAVAILABLE, format!("{troubles:?}\n"))),
+    let issues = events.troubles().await;
+    if issues.is_empty() {
+        Ok("ready\n")
+    } else {
+        Err((StatusCode::SERVICE_UNAVAILABLE, format!("{issues:?}\n")))
     }
 }
 
@@ -46,7 +47,7 @@ pub async fn serve(
 ) -> Result<(), Box<dyn Error>> {
     let events = Service::new().on("points.awarded", award).start(config)?;
     let app = Router::new().route("/readyz", get(ready)).with_state(events.clone());
-    // It can end by itself, after what no waiting mends: then the platform is to start all anew.
+    // If hapax stops after a fatal error, exit too, so that the process manager restarts both.
     let ended = events.clone();
     let stop = async move {
         tokio::select! {

@@ -1,4 +1,4 @@
-//! Where two JSON documents differ.
+//! Compares two JSON documents.
 
 use std::borrow::Cow;
 use std::collections::HashMap;
@@ -6,7 +6,7 @@ use std::collections::HashMap;
 use crate::event::below;
 use crate::event::json::{Json, Node};
 
-/// A place in which the documents differ, as a JSON Pointer, and the text on either side.
+/// The JSON Pointer of a differing value, and its JSON text in each document.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Difference {
     pub pointer: String,
@@ -14,10 +14,10 @@ pub struct Difference {
     pub incoming: Option<String>,
 }
 
-/// Differences that are told; what comes after them looks equal.
+/// The comparison stops after this many differences.
 pub const MAX_DIFFERENCES: usize = 200;
 
-/// The first places, in the order of the first document.
+/// Returns up to [`MAX_DIFFERENCES`] differences, in the order of `applied`.
 pub fn differences(applied: &Json<'_>, incoming: &Json<'_>) -> Vec<Difference> {
     let mut found = Vec::new();
     compare(String::new(), Some(applied), Some(incoming), &mut found);
@@ -39,8 +39,8 @@ fn compare(
     match (applied.map(|json| &json.node), incoming.map(|json| &json.node)) {
         (Some(Node::Object(left)), Some(Node::Object(right))) => {
             let (applied, incoming) = (by_key(left), by_key(right));
-            let more = right.iter().filter(|(key, _)| !applied.contains_key(key.as_ref()));
-            for (key, _) in left.iter().chain(more) {
+            let added = right.iter().filter(|(key, _)| !applied.contains_key(key.as_ref()));
+            for (key, _) in left.iter().chain(added) {
                 let key = key.as_ref();
                 let (one, other) = (applied.get(key).copied(), incoming.get(key).copied());
                 if !is_equal(one, other) {
@@ -66,9 +66,9 @@ fn compare(
     }
 }
 
-/// An object's members: looking for each in its turn takes long where there are many.
-fn by_key<'a, 'b>(members: &'b [(Cow<'a, str>, Json<'a>)]) -> HashMap<&'b str, &'b Json<'a>> {
-    members.iter().map(|(key, value)| (key.as_ref(), value)).collect()
+/// Indexes an object's fields, to avoid quadratic lookups in large objects.
+fn by_key<'a, 'b>(fields: &'b [(Cow<'a, str>, Json<'a>)]) -> HashMap<&'b str, &'b Json<'a>> {
+    fields.iter().map(|(key, value)| (key.as_ref(), value)).collect()
 }
 
 #[cfg(test)]
@@ -77,7 +77,7 @@ mod tests {
     use crate::event::json::parse;
 
     #[test]
-    fn differences_are_named_by_their_place() {
+    fn differences_are_identified_by_json_pointer() {
         for (applied, incoming, expected) in [
             (r#"{"a":1,"b":[1,2]}"#, r#"{"b":[1,2],"a":1}"#, vec![]),
             (r#"{"a":1,"b":[1,2]}"#, r#"{"a":2,"b":[1,3,4]}"#, vec!["/a", "/b/1", "/b/2"]),
@@ -85,8 +85,8 @@ mod tests {
             ("1", r#""1""#, vec![""]),
         ] {
             let found = differences(&parse(applied).unwrap(), &parse(incoming).unwrap());
-            let places: Vec<_> = found.iter().map(|one| one.pointer.as_str()).collect();
-            assert_eq!(places, expected, "{applied} {incoming}");
+            let pointers: Vec<_> = found.iter().map(|one| one.pointer.as_str()).collect();
+            assert_eq!(pointers, expected, "{applied} {incoming}");
         }
     }
 }

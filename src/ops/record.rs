@@ -1,81 +1,18 @@
-//! What is known of messages and events, as JSON for scripts: the same from the command line and over HTTP.
+//! The JSON form of held messages and event records, shared by the CLI and the admin API.
 
 use base64::prelude::{BASE64_STANDARD, Engine};
 use chrono::{DateTime, NaiveDateTime, SecondsFormat};
 use serde_json::{Value, json};
 
-use super::{Difference, Operations, differences};
-use crate::event::{Digest, Event, hex};
+use crate::event::{Digest, hex};
 use crate::executor::short_digest;
 use crate::outcome::HoldReason;
 use crate::store::{
-    AuditEntry, DbConnection, EventRecord, HeldBrief, HeldCause, HeldDecision, HeldMessage,
-    StoredClaim, inspect,
+    AuditEntry, EventRecord, HeldBrief, HeldCause, HeldDecision, HeldMessage, StoredClaim,
 };
 
-/// A held message beside what was applied of its event.
-pub struct Beside {
-    /// The message.
-    pub message: HeldMessage,
-    /// The event in it, or why there is none.
-    pub event: Result<Event, String>,
-    /// All that the tables know of the event.
-    pub record: Option<EventRecord>,
-    /// Where the payloads differ, if both are known.
-    pub differences: Vec<Difference>,
-}
-
-impl Beside {
-    /// Looks up what is known of a message's event.
-    ///
-    /// # Errors
-    /// The database's.
-    pub fn look(
-        tx: &mut DbConnection,
-        ops: &Operations,
-        message: HeldMessage,
-    ) -> diesel::QueryResult<Self> {
-        let event = ops.event(&message);
-        let id = message.event_id.as_deref();
-        let record = id.map(|id| inspect(tx, &ops.consumer, id)).transpose()?;
-        let claim = record.as_ref().and_then(|record| record.claim.as_ref());
-        let differences = match (&event, claim.and_then(|claim| claim.payload.as_deref())) {
-            (Ok(event), Some(kept)) => crate::event::json::parse(kept)
-                .map_or_else(|_| Vec::new(), |kept| differences(&kept, &event.payload.json())),
-            _ => Vec::new(),
-        };
-        Ok(Self { message, event, record, differences })
-    }
-
-    /// What was applied of the event.
-    pub fn claim(&self) -> Option<&StoredClaim> {
-        self.record.as_ref()?.claim.as_ref()
-    }
-
-    /// One JSON object.
-    pub fn json(&self) -> Value {
-        let incoming = match &self.event {
-            Ok(event) => json!({
-                "event_id": event.id,
-                "event_type": event.event_type,
-                "occurred_at": event.occurred_at.map(time_utc),
-                "digest": short_digest(&event.digest.0),
-                "payload": event.payload.as_str(),
-            }),
-            Err(reason) => json!({ "no_event": reason }),
-        };
-        let difference = |one: &Difference| json!({ "pointer": one.pointer, "applied": one.applied, "incoming": one.incoming });
-        json!({
-            "held": self.message.json(),
-            "incoming": incoming,
-            "applied": self.claim().zip(self.message.event_id.as_deref()).map(|(claim, id)| claim_json(id, claim)),
-            "differences": self.differences.iter().map(difference).collect::<Vec<_>>(),
-        })
-    }
-}
-
 impl HeldMessage {
-    /// Without its body.
+    /// The message's metadata, without the body.
     pub fn json(&self) -> Value {
         json!({
             "id": self.id,
@@ -100,10 +37,8 @@ impl HeldMessage {
             "body_sha256": Digest::of_bytes(&self.body).to_string(),
         })
     }
-}
 
-impl HeldMessage {
-    /// With its body, in Base64 if it is no text.
+    /// The metadata and the body. A body that is not UTF-8 is encoded as Base64.
     pub fn export(&self) -> Value {
         let mut value = self.json();
         match std::str::from_utf8(&self.body) {
@@ -115,7 +50,7 @@ impl HeldMessage {
 }
 
 impl HeldBrief {
-    /// What there is of it.
+    /// The summary used in lists of held messages.
     pub fn json(&self) -> Value {
         json!({
             "id": self.id,
@@ -135,10 +70,10 @@ impl HeldBrief {
 }
 
 impl HeldCause {
-    /// One JSON object.
+    /// The cause and its totals, as reported by the CLI and the admin API.
     pub fn json(&self) -> Value {
         json!({
-            // It has 64 bits, of which JavaScript and jq know 53.
+            // A string, because JavaScript and jq numbers keep only 53 of the 64 bits.
             "id": self.id.to_string(),
             "event_type": self.event_type,
             "reason": self.reason,
@@ -155,8 +90,7 @@ fn held_state(next_try: Option<NaiveDateTime>) -> &'static str {
     if next_try.is_some() { "retrying" } else { "quarantined" }
 }
 
-/// A claim as JSON.
-fn claim_json(event_id: &str, claim: &StoredClaim) -> Value {
+pub(super) fn claim_json(event_id: &str, claim: &StoredClaim) -> Value {
     json!({
         "event_id": event_id,
         "event_type": claim.event_type,
@@ -170,20 +104,20 @@ fn claim_json(event_id: &str, claim: &StoredClaim) -> Value {
     })
 }
 
-/// All that is known of an event, as JSON.
+/// An event's claim, held messages, operator decisions and reapplications.
 pub fn event_json(id: &str, record: &EventRecord) -> Value {
-    let decision = |made: &HeldDecision| {
+    let decision = |entry: &HeldDecision| {
         json!({
-            "decision": made.decision,
-            "held_id": made.held_id,
-            "queue": made.queue,
-            "message_id": made.message_id,
-            "reason": made.reason,
-            "body_sha256": hex(&made.body_digest),
-            "decided_by": made.decided_by,
-            "note": made.note,
-            "decided_at": time(made.decided_at),
-            "payload": made.payload,
+            "decision": entry.decision,
+            "held_id": entry.held_id,
+            "queue": entry.queue,
+            "message_id": entry.message_id,
+            "reason": entry.reason,
+            "body_sha256": hex(&entry.body_digest),
+            "decided_by": entry.decided_by,
+            "note": entry.note,
+            "decided_at": time(entry.decided_at),
+            "payload": entry.payload,
         })
     };
     let again =
@@ -192,11 +126,11 @@ pub fn event_json(id: &str, record: &EventRecord) -> Value {
     let discarded = record
         .decisions
         .iter()
-        .filter(|made| !matches!(&*made.decision, "corrected" | "unsent"))
-        .map(|made| {
-            let mut object = decision(made);
-            object["discarded_by"] = made.decided_by.as_str().into();
-            object["discarded_at"] = time(made.decided_at).into();
+        .filter(|entry| !matches!(&*entry.decision, "corrected" | "unsent"))
+        .map(|entry| {
+            let mut object = decision(entry);
+            object["discarded_by"] = entry.decided_by.as_str().into();
+            object["discarded_at"] = time(entry.decided_at).into();
             object
         });
     json!({
@@ -212,9 +146,10 @@ pub fn event_json(id: &str, record: &EventRecord) -> Value {
     })
 }
 
-/// What an event's claim means: one story for each event id.
+/// Summarizes an event's record. The values are part of the JSON output and must not change.
+// RENAME state event_state
 pub fn state(record: &EventRecord) -> &'static str {
-    let was = |decision: &str| record.decisions.iter().any(|made| made.decision == decision);
+    let was = |decision: &str| record.decisions.iter().any(|entry| entry.decision == decision);
     let unclear = HoldReason::Unclear.as_str();
     match &record.claim {
         None => "not applied",
@@ -226,17 +161,17 @@ pub fn state(record: &EventRecord) -> &'static str {
     }
 }
 
-/// A time of the tables, in RFC 3339.
+/// Formats a stored UTC timestamp as RFC 3339.
+// RENAME time format_time
 pub fn time(time: NaiveDateTime) -> String {
     time_utc(time.and_utc())
 }
 
-/// As [`time`], of a time with a zone.
+// RENAME time_utc format_time_utc
 pub fn time_utc(time: DateTime<chrono::Utc>) -> String {
     time.to_rfc3339_opts(SecondsFormat::Millis, true)
 }
 
-/// As [`time`]; null if there is none.
 pub(super) fn json_time(at: Option<NaiveDateTime>) -> Value {
     at.map(time).into()
 }

@@ -1,6 +1,7 @@
 //! Retries a message that was held whole, on a queue that now splits its messages.
 
-use super::{Operations, Tried, held_for};
+use super::operations::{Operations, hold_reason};
+use super::outcome::Tried;
 use crate::event::{Content, Envelope, Part};
 use crate::executor::Held;
 use crate::outcome::HoldReason;
@@ -26,7 +27,7 @@ impl Operations {
                  it, then correct the element that remains held",
             ));
         }
-        if matches!(held_for(message), HoldReason::Unclear | HoldReason::InHand) {
+        if matches!(hold_reason(message), HoldReason::Unclear | HoldReason::InHand) {
             return Ok(Tried::Refused(
                 "the message awaits a decision as a single event; resolve it with the envelope \
                  under which it was held",
@@ -49,7 +50,7 @@ impl Operations {
             let find = |tx: &mut _| find_by_hold_key(tx, &self.consumer, &row.queue, &row.hold_key);
             let found = self.store.read_here(find).map_err(|error| error.to_string())?;
             // An element that was held before may be under correction.
-            if let Some(message) = &found.filter(|row| held_for(row) != HoldReason::InHand) {
+            if let Some(message) = &found.filter(|row| hold_reason(row) != HoldReason::InHand) {
                 outcomes.push(self.retry(Held { message, was_not_applied: false, ..held })?);
             }
         }
@@ -129,7 +130,7 @@ fn summary(outcomes: Vec<Tried>) -> Tried {
     match outcomes.into_iter().max_by_key(urgency).unwrap_or(Tried::Duplicate) {
         Tried::Held(reason, detail) => {
             let detail =
-                format!("{held} of its {total} events, now under ids of their own: {detail}");
+                format!("{held} of its {total} events remained held, under new ids: {detail}");
             Tried::Held(reason, detail)
         }
         outcome => outcome,

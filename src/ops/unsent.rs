@@ -1,4 +1,4 @@
-//! Messages of the outbox that were not sent yet, as people look at them.
+//! Finds an event's unsent outbox messages.
 
 use diesel::result::QueryResult;
 use serde_json::{Value, json};
@@ -8,14 +8,12 @@ use crate::event::hex;
 use crate::outbox::message_key;
 use crate::store::{DbConnection, Hash, OutboxMessage, outgoing_by_key, unknown_targets};
 
-/// So many of an event's messages to one target are looked for: of the first `[[applier.emit]]`, and of each of the next. Their
-/// keys follow from its id; what was sent is not in the tables any more.
+/// How many message keys to look up per target, for each `[[applier.emit]]` in order. The keys are
+/// derived from the event id. Sent messages have no row, so a gap does not end the search.
 const MAX_MESSAGES: [u16; 8] = [1_000, 100, 100, 100, 100, 100, 100, 100];
 
-/// Messages of an event that were not sent yet, also to targets that are not `declared` any more.
-///
-/// # Errors
-/// The database's.
+/// Returns an event's unsent messages, including those for targets that are no longer configured.
+// RENAME unsent unsent_messages
 pub fn unsent(
     tx: &mut DbConnection,
     consumer: &str,
@@ -24,18 +22,18 @@ pub fn unsent(
 ) -> QueryResult<Vec<OutboxMessage>> {
     let mut found = Vec::new();
     for target in declared.iter().chain(&unknown_targets(tx, consumer, declared)?) {
-        let places = (0..).zip(MAX_MESSAGES);
-        let places =
-            places.flat_map(|(place, count)| (0..count).map(move |number| (place, number)));
+        let positions = (0..).zip(MAX_MESSAGES);
+        let positions = positions
+            .flat_map(|(position, count)| (0..count).map(move |number| (position, number)));
         let keys: Vec<Hash> =
-            places.map(|place| message_key(consumer, event_id, target, place)).collect();
+            positions.map(|position| message_key(consumer, event_id, target, position)).collect();
         found.extend(outgoing_by_key(tx, &keys)?);
     }
     Ok(found)
 }
 
 impl OutboxMessage {
-    /// Without its payload.
+    /// The message's metadata, without the payload.
     pub fn json(&self) -> Value {
         json!({
             "id": self.id,

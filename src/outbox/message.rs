@@ -1,4 +1,4 @@
-//! A message on its way, and what becomes of it.
+//! An outgoing message, and the outcome of sending it.
 
 use std::time::Duration;
 
@@ -7,16 +7,15 @@ use chrono::{NaiveDateTime, SecondsFormat};
 use crate::event::{SpanPlace, TraceParent, Tracing, hex};
 use crate::store::{Emission, Hash, NewOutboxMessage, OutboxMessage};
 
-/// A message on its way. All but its time of writing follows from the event.
+/// A message that is ready to send.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Outgoing {
-    /// The same whenever it is sent.
+    /// The idempotency key, which is the same for every attempt.
     pub key: Hash,
-    /// What is sent.
     pub emission: Emission,
-    /// When it was written, UTC.
+    /// When the row was written (UTC).
     pub created_at: NaiveDateTime,
-    /// The span in which it is sent, for its receiver to go on from.
+    /// The trace context to propagate to the target.
     pub traceparent: Option<TraceParent>,
 }
 
@@ -34,7 +33,7 @@ impl From<(OutboxMessage, String)> for Outgoing {
                 event_id: row.event_id,
                 target: row.target,
                 event_type: row.event_type,
-                // It has its name already.
+                // Needed only to derive the key, which the row already has.
                 place: 0,
                 ordering_key: row.ordering_key,
                 payload,
@@ -48,12 +47,13 @@ impl From<(OutboxMessage, String)> for Outgoing {
 }
 
 impl Outgoing {
-    /// What names it downstream: 32 hexadecimal digits.
+    /// The idempotency key as 32 hexadecimal digits.
     pub fn id(&self) -> String {
         hex(&self.key)
     }
 
-    /// Says to which trace it belongs: that of its event, also where that is recorded by others alone.
+    /// Joins the event's trace. If hapax records no span, the event's context is passed on
+    /// unchanged.
     pub fn trace(&mut self, tracing: Option<&Tracing>) {
         let parent = self.emission.traceparent();
         let of_message =
@@ -63,17 +63,17 @@ impl Outgoing {
         self.traceparent = place.map(own).or(parent);
     }
 
-    /// As an event, which another hapax applies once.
+    /// Wraps the message in the native envelope, so that another hapax can apply it exactly once.
     pub fn as_event(&self) -> String {
         let Emission { event_type, payload, occurred_at, .. } = &self.emission;
-        let quoted = |text: &str| serde_json::to_string(text).expect("text can be written");
+        let quoted = |text: &str| serde_json::to_string(text).expect("a string always serializes");
         let occurred_at = occurred_at.map_or(String::new(), |time| {
             let time = time.and_utc().to_rfc3339_opts(SecondsFormat::AutoSi, true);
             format!("\"occurred_at\":\"{time}\",")
         });
         let traceparent = self.traceparent;
         let traceparent =
-            traceparent.map_or(String::new(), |of| format!("\"traceparent\":\"{of}\","));
+            traceparent.map_or(String::new(), |context| format!("\"traceparent\":\"{context}\","));
         format!(
             "{{\"event_id\":\"{}\",\"event_type\":{},{occurred_at}{traceparent}\"payload\":{payload}}}",
             self.id(),
@@ -82,22 +82,20 @@ impl Outgoing {
     }
 }
 
-/// What became of a message at its target.
+/// The result of one attempt to send a message.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Outcome {
-    /// The target has it.
     Sent,
-    /// The target may take it another time.
-    Later {
-        /// Why, for a person.
+    /// The attempt failed, and a retry may succeed.
+    Transient {
         reason: String,
-        /// How long the target wants to be left alone at least.
+        /// The minimum delay before a retry, as requested by the target.
         wait: Duration,
-        /// Whether others would fare alike.
-        is_of_target: bool,
+        /// Whether other messages to this target would fail in the same way.
+        is_target_wide: bool,
     },
-    /// The target refuses it, and no waiting mends that.
-    Never(String),
-    /// The target wants no more messages.
+    /// The target rejected the message, and a retry would not help.
+    Permanent(String),
+    /// The target no longer accepts any messages (HTTP 410).
     Gone(String),
 }

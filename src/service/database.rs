@@ -1,72 +1,69 @@
-//! The database, before the service begins with it: it is there, its tables are up to date, and what is against hapax's
-//! promises is said.
+//! Prepares the database at startup: connects, migrates, and warns about unsafe settings.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use diesel_migrations::EmbeddedMigrations;
 
-use super::ServiceError;
+use super::error::ServiceError;
+use super::mysql_lint;
 use crate::actors::RELAY_CONNECTIONS;
 use crate::admin::{PAGE_CONNECTIONS, Window};
 use crate::config::{Config, ConfigError, Problem, Retention};
-use crate::service::mysql_lint;
 use crate::store::{
     DbConnection, Store, StoreError, TablesState, TransactionError, agree_on_rules, concerns,
     connection_limit, forgetting_rules, migrate, migrate_user, newer_tables, tables_state,
     unknown_queues, unknown_targets, unsupported_time_zone,
 };
 
-/// Between two tries to reach the database, and between two lines in the log that say so.
-const CONNECT_PAUSE: Duration = Duration::from_secs(1);
+const CONNECT_RETRY_DELAY: Duration = Duration::from_secs(1);
+/// Interval between log lines while the database is unreachable.
 const REMINDER_INTERVAL: Duration = Duration::from_secs(60);
 
-/// Waits for the database, however long that takes, and makes it ready for events of these types. Returns how many
-/// connections can apply them: who waits for more than the server grants waits in vain.
-///
-/// # Errors
-/// What no waiting mends.
-pub(super) async fn make_ready(
+/// Waits indefinitely for the database, then prepares it for these event types. Returns the pool
+/// size to use, capped by the server's connection limit.
+pub(super) async fn prepare(
     config: &Config,
     event_types: &[String],
     migrations: Option<Arc<EmbeddedMigrations>>,
-    window: &Window,
+    state: &Window,
 ) -> Result<u32, ServiceError> {
     let store = config.store_with(1);
-    until_connected(config, &store, window).await?;
+    wait_for_connection(config, &store, state).await?;
     let may_migrate = !config.places.legacy.skips_migrations;
-    store.run(move |store| bring_up_to_date(store, may_migrate)).await??;
-    store.run(move |store| migrate_own(store, migrations.as_deref())).await??;
+    store.run(move |store| migrate_hapax(store, may_migrate)).await??;
+    store.run(move |store| migrate_application(store, migrations.as_deref())).await??;
     let (consumer, retention) = (config.consumer.clone(), config.retention.clone());
     let types = event_types.to_vec();
     store
         .run(move |store| check_retention(store, &consumer, &types, &retention, Retaining::Begins))
         .await??;
-    let looked_at = config.clone();
-    store.run(move |store| warn(store, &looked_at)).await??;
-    let granted = store.transact(connection_limit).await.ok().flatten();
-    let left = granted.map(|granted| granted.saturating_sub(connections_beside(config)).max(1));
-    Ok(left.map_or(config.database.pool_size, |left| left.min(config.database.pool_size)))
+    let owned_config = config.clone();
+    store.run(move |store| warn(store, &owned_config)).await??;
+    let limit = store.transact(connection_limit).await.ok().flatten();
+    let available = limit.map(|limit| limit.saturating_sub(extra_connections(config)).max(1));
+    Ok(available
+        .map_or(config.database.pool_size, |available| available.min(config.database.pool_size)))
 }
 
-/// Connections that the service has beside those that apply events.
-fn connections_beside(config: &Config) -> u32 {
-    let of_page = if config.admin.is_some() { PAGE_CONNECTIONS } else { 0 };
-    let of_relay = if config.targets.is_empty() { 0 } else { RELAY_CONNECTIONS };
-    of_page + of_relay
+/// The number of connections used outside the applier pool.
+fn extra_connections(config: &Config) -> u32 {
+    let admin = if config.admin.is_some() { PAGE_CONNECTIONS } else { 0 };
+    let relay = if config.targets.is_empty() { 0 } else { RELAY_CONNECTIONS };
+    admin + relay
 }
 
-/// Says what works, but not as it is meant. Blocks.
+/// Logs problems that do not prevent startup. Blocks.
 fn warn(store: &Store, config: &Config) -> Result<(), StoreError> {
     match store.transact_here(|tx| server_concerns(tx, config)) {
-        Ok(concerns) => concerns.iter().for_each(|concern| tracing::warn!("database: {concern}")),
+        Ok(concerns) => concerns.iter().for_each(|warning| tracing::warn!("database: {warning}")),
         Err(TransactionError::Store(error)) => return Err(error),
-        Err(error) => tracing::debug!(%error, "the server's settings could not be looked at"),
+        Err(error) => tracing::debug!(%error, "cannot read the database server's settings"),
     }
     if let Some(warning) = store.time_zone_warning() {
         tracing::warn!("database: {warning}");
     }
-    // Events whose statements the database does not understand are held: that is better known before they come.
+    // Report invalid statements now, before they cause events to be held.
     for (index, applier) in config.appliers.iter().enumerate() {
         for error in applier.check(store) {
             let problem = Problem::new(format!("applier[{index}].{}", error.key), error.reason);
@@ -77,48 +74,49 @@ fn warn(store: &Store, config: &Config) -> Result<(), StoreError> {
         tracing::warn!("{}", config.places.tell(&warning));
     }
     super::id_settings::record(store, config);
-    for forgotten in [forgotten_targets, forgotten_queues] {
-        if let Ok(Some(concern)) = store.read_here(|tx| forgotten(tx, config)) {
-            tracing::warn!("{concern}");
+    for check in [forgotten_targets, forgotten_queues] {
+        if let Ok(Some(warning)) = store.read_here(|tx| check(tx, config)) {
+            tracing::warn!("{warning}");
         }
     }
     Ok(())
 }
 
-/// [`concerns`], and more connections than the server grants.
+/// Warnings about the server's settings, including a connection limit below what hapax needs.
+// RENAME server_concerns server_warnings
 pub(crate) fn server_concerns(
     tx: &mut DbConnection,
     config: &Config,
 ) -> diesel::QueryResult<Vec<String>> {
     let mut found = concerns(tx)?;
-    let (pool_size, beside) = (config.database.pool_size, connections_beside(config));
-    if let Some(granted) = connection_limit(tx)?
-        && pool_size + beside > granted
+    let (pool_size, extra) = (config.database.pool_size, extra_connections(config));
+    if let Some(limit) = connection_limit(tx)?
+        && pool_size + extra > limit
     {
-        let others = match beside {
+        let others = match extra {
             0 => String::new(),
-            _ => format!(", and {beside} more are for the admin page and the outbox"),
+            _ => format!(" (plus {extra} for the admin UI and the outbox)"),
         };
         found.push(format!(
-            "the server grants this user {granted} connections, and database.pool_size is {pool_size}{others}; lower \
-             it, or raise the server's limit"
+            "database.pool_size is {pool_size}{others}, but this user's connection limit is \
+             {limit}; lower database.pool_size or raise the limit"
         ));
     }
     Ok(found)
 }
 
-/// Platforms start everything at once, so the database may need a moment, or a person.
-async fn until_connected(
+/// Retries until the database accepts a connection, because it may start later than hapax.
+async fn wait_for_connection(
     config: &Config,
     store: &Store,
-    window: &Window,
+    state: &Window,
 ) -> Result<(), ServiceError> {
     let database = config.database.url.to_string();
-    let mut said_at: Option<Instant> = None;
+    let mut logged_at: Option<Instant> = None;
     loop {
         let Err((reason, is_refused)) = store.run(Store::try_connection).await? else {
-            if said_at.is_some() {
-                tracing::info!(database, "the database is there");
+            if logged_at.is_some() {
+                tracing::info!(database, "connected to the database");
             }
             return Ok(());
         };
@@ -129,17 +127,17 @@ async fn until_connected(
         if is_refused {
             return Err(ServiceError::Refused(database, reason));
         }
-        window.waits_for("database", &reason);
-        if said_at.is_none_or(|at| at.elapsed() >= REMINDER_INTERVAL) {
+        state.waits_for("database", &reason);
+        if logged_at.is_none_or(|at| at.elapsed() >= REMINDER_INTERVAL) {
             tracing::warn!(database, reason, "the database cannot be reached; waiting for it");
-            said_at = Some(Instant::now());
+            logged_at = Some(Instant::now());
         }
-        tokio::time::sleep(CONNECT_PAUSE).await;
+        tokio::time::sleep(CONNECT_RETRY_DELAY).await;
     }
 }
 
-/// Tables that are not up to date are brought up to date, if this user may.
-fn bring_up_to_date(store: &Store, may_migrate: bool) -> Result<(), ServiceError> {
+/// Migrates hapax's tables if they are out of date and the configuration allows it.
+fn migrate_hapax(store: &Store, may_migrate: bool) -> Result<(), ServiceError> {
     let outcome = store.run_alone(|connection| match tables_state(connection) {
         Ok(TablesState::UpToDate) => Ok(None),
         Ok(TablesState::Newer(version)) => Err(newer_tables(version)),
@@ -147,7 +145,7 @@ fn bring_up_to_date(store: &Store, may_migrate: bool) -> Result<(), ServiceError
             Err("database.migrate_at_start is false; run `hapax migrate`".to_owned())
         }
         Ok(TablesState::Old) => migrate(connection).map(Some).map_err(|error| {
-            format!("{error}; run `hapax migrate` with a user who may create tables")
+            format!("{error}; run `hapax migrate` as a user that can create tables")
         }),
         Err(error) => Err(error.to_string()),
     })?;
@@ -157,70 +155,72 @@ fn bring_up_to_date(store: &Store, may_migrate: bool) -> Result<(), ServiceError
             tracing::info!(name, "migration applied");
         }
         if status.carried > 0 {
-            tracing::info!(claims = status.carried, "claims were carried over");
+            tracing::info!(claims = status.carried, "migrated existing claims");
         }
     }
     Ok(())
 }
 
-pub(super) fn migrate_own(
+pub(super) fn migrate_application(
     store: &Store,
     migrations: Option<&EmbeddedMigrations>,
 ) -> Result<Vec<String>, ServiceError> {
     let Some(migrations) = migrations else { return Ok(Vec::new()) };
     let applied = migrate_user(store, migrations)
         .map_err(|error| ServiceError::OwnMigration(error.to_string()))?;
-    applied.iter().for_each(|name| tracing::info!(name, "migration of the program applied"));
+    applied.iter().for_each(|name| tracing::info!(name, "application migration applied"));
     Ok(applied)
 }
 
-/// What [`check_retention`] does with what it finds.
+/// Whether [`check_retention`] stores the policy.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+// RENAME Retaining RetentionMode
 pub(crate) enum Retaining {
-    /// It is written down, and in force from then on.
+    /// Store the policy, which takes effect immediately.
+    // RENAME Begins Commit
     Begins,
-    /// Nothing stays of it.
-    #[cfg_attr(not(feature = "cli"), allow(dead_code, reason = "`hapax check` alone asks"))]
+    /// Check the policy and roll back.
+    #[cfg_attr(not(feature = "cli"), allow(dead_code, reason = "used only by the CLI"))]
+    // RENAME IsAsked DryRun
     IsAsked,
 }
 
-/// Makes sure that the event types are written down, and from where their events' times come. A configuration cannot change
-/// that once claims were dated, and perhaps deleted, by it. Blocks.
+/// Registers each event type and the source of its event time. Fails if the configuration changes
+/// that source, because claims may already have been purged based on it. Blocks.
 pub(crate) fn check_retention(
     store: &Store,
     consumer: &str,
     types: &[String],
     retention: &[Retention],
-    retaining: Retaining,
+    mode: Retaining,
 ) -> Result<(), ServiceError> {
     for event_type in types {
         let rule = retention.iter().find(|rule| rule.event_type == *event_type);
-        let wanted = rule.map(|rule| rule.event_time.to_string());
-        let wanted_here = wanted.as_deref();
-        let rules = match retaining {
-            Retaining::Begins => agree_on_rules(store, consumer, event_type, wanted_here),
+        let configured = rule.map(|rule| rule.event_time.to_string());
+        let event_time = configured.as_deref();
+        let policy = match mode {
+            Retaining::Begins => agree_on_rules(store, consumer, event_type, event_time),
             Retaining::IsAsked => {
-                store.rehearse(|tx| forgetting_rules(tx, consumer, event_type, wanted_here))
+                store.rehearse(|tx| forgetting_rules(tx, consumer, event_type, event_time))
             }
         };
-        let rules =
-            // It may pass, and is no fault of the configuration.
-            rules.map_err(|error| ServiceError::Migration(error.to_string()))?;
-        if let Some(wanted) = &wanted
-            && rules.event_time.as_ref() != Some(wanted)
+        // Not a `Retention` error: the failure may be transient, and the configuration is valid.
+        let policy = policy.map_err(|error| ServiceError::Migration(error.to_string()))?;
+        if let Some(configured) = &configured
+            && policy.event_time.as_ref() != Some(configured)
         {
-            let in_force = rules.event_time.unwrap_or_default();
+            let stored = policy.event_time.unwrap_or_default();
             return Err(ServiceError::Retention(format!(
-                "claims of {event_type:?} are forgotten by the time of {in_force}, and the \
-                 configuration says {wanted}; give it event_time = {in_force} again, or events could be \
-                 applied twice"
+                "event_time for {event_type:?} cannot change to {configured}, because events with \
+                 purged claims could be applied twice; restore event_time = {stored}"
             )));
         }
     }
     Ok(())
 }
 
-/// Messages from a queue that is not configured here are left to those who know it, of whom there may be none.
+/// Warns about held messages from unconfigured queues, which this instance never retries.
+// RENAME forgotten_queues unknown_queue_warning
 pub(crate) fn forgotten_queues(
     tx: &mut DbConnection,
     config: &Config,
@@ -229,14 +229,15 @@ pub(crate) fn forgotten_queues(
     let others = unknown_queues(tx, &config.consumer, &known)?;
     Ok((!others.is_empty()).then(|| {
         format!(
-            "messages are held from the queue {}, and no [[queue]] has that name: unless another instance has it, they wait for \
-             ever; what a queue is called may change, its name here not (name_at_endpoint)",
+            "held messages have no matching [[queue]] ({}), so this instance will not retry them; \
+             if a queue was renamed, keep its old name and set name_at_endpoint",
             others.join(", ")
         )
     }))
 }
 
-/// Messages for a target that is not declared any more would wait without a word.
+/// Warns about outbox messages for unconfigured targets, which this instance never sends.
+// RENAME forgotten_targets unknown_target_warning
 pub(crate) fn forgotten_targets(
     tx: &mut DbConnection,
     config: &Config,
@@ -244,8 +245,8 @@ pub(crate) fn forgotten_targets(
     let others = unknown_targets(tx, &config.consumer, &config.target_names())?;
     Ok((!others.is_empty()).then(|| {
         format!(
-            "messages wait for the target {}, and no [[target]] has that name: declare it, or give them up with \
-             `hapax outbox discard --all --target NAME`",
+            "outbox messages have no matching [[target]] ({}); add the target, or run `hapax \
+             outbox discard --all --target NAME`",
             others.join(", ")
         )
     }))

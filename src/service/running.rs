@@ -1,4 +1,4 @@
-//! A service at work: on a thread with an actix system of its own, whatever runtime the program has, or none.
+//! Runs a service on a dedicated thread with its own actix system.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -7,161 +7,157 @@ use std::time::Duration;
 
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tokio::sync::watch;
-use tokio::task::JoinHandle;
 
-use super::{Plan, ServiceError, begin, metrics, serve_admin};
-use crate::actors::{Actors, SupervisorHandle};
+use super::error::ServiceError;
+use super::startup::{Plan, Started, metrics, serve_admin, start_components};
+use crate::actors::SupervisorHandle;
 use crate::admin::{AdminServer, Window};
 
-/// How long a stop waits until the last spans were sent.
-const LAST_SPANS: Duration = Duration::from_secs(2);
+/// How long shutdown waits for the remaining spans to be exported.
+const TRACE_FLUSH_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// A service that is running, or will be as soon as its database is there. Cheap to clone.
+/// A handle to a service that is running or waiting for its database. Cheap to clone.
 ///
-/// [`Self::drain`] ends it in order. When the last clone is dropped it ends at once, and the queues bring again what
-/// it had in memory.
+/// Call [`Self::drain`] for a graceful shutdown. Dropping the last handle stops the service
+/// immediately, and the queues later redeliver the messages that were in flight.
 #[derive(Clone)]
-#[must_use = "the service ends when this is dropped"]
+#[must_use = "the service stops when this handle is dropped"]
 pub struct RunningService {
-    /// Each message is the wish to drain.
-    wishes: UnboundedSender<()>,
+    /// A message requests a drain. Closing the channel stops the service immediately.
+    shutdown_tx: UnboundedSender<()>,
     phase: watch::Receiver<Phase>,
-    window: Window,
+    state: Window,
 }
 
 #[derive(Clone)]
 enum Phase {
-    Beginning,
-    Begun(SupervisorHandle, Option<SocketAddr>),
-    Ended(Result<(), ServiceError>),
-}
-
-/// What has begun.
-pub(super) struct Begun {
-    pub actors: Actors,
-    /// Sends the spans of traces.
-    pub sending: Option<JoinHandle<()>>,
-    pub drain_timeout: Duration,
+    Starting,
+    Started(SupervisorHandle, Option<SocketAddr>),
+    Stopped(Result<(), ServiceError>),
 }
 
 impl RunningService {
     pub(super) fn start(plan: Plan) -> Self {
-        let (wishes, wanted) = unbounded_channel();
-        let (sender, phase) = watch::channel(Phase::Beginning);
-        let window = Window::new();
-        let shown = window.clone();
-        let work = move || {
+        let (shutdown_tx, shutdown_rx) = unbounded_channel();
+        let (sender, phase) = watch::channel(Phase::Starting);
+        let state = Window::new();
+        let shared_state = state.clone();
+        let run = move || {
             actix::System::new().block_on(async {
-                let end = live(plan, wanted, &sender, shown).await;
-                sender.send_replace(Phase::Ended(end));
+                let result = run_service(plan, shutdown_rx, &sender, shared_state).await;
+                sender.send_replace(Phase::Stopped(result));
             });
         };
         let thread = std::thread::Builder::new().name("hapax".to_owned());
-        thread.spawn(work).expect("the machine has room for another thread");
-        Self { wishes, phase, window }
+        thread.spawn(run).expect("cannot spawn the service thread");
+        Self { shutdown_tx, phase, state }
     }
 
-    /// Waits until events are consumed. The database is waited for as long as it takes.
+    /// Waits until the service has started consuming events, or has been stopped. Waits
+    /// indefinitely while the database is unreachable.
     ///
     /// # Errors
-    /// What no waiting mends: a credential is missing, or the database refuses the user or cannot be brought up to
-    /// date.
+    /// Returns the error that stopped the service, such as missing credentials, failed database
+    /// authentication or a failed migration.
     pub async fn ready(&self) -> Result<(), ServiceError> {
-        match self.once(|phase| !matches!(phase, Phase::Beginning)).await {
-            Phase::Ended(Err(error)) => Err(error),
+        match self.wait_for_phase(|phase| !matches!(phase, Phase::Starting)).await {
+            Phase::Stopped(Err(error)) => Err(error),
             _ => Ok(()),
         }
     }
 
-    /// What does not work now, by part, with the reasons, as `/readyz` tells it; nothing while events are applied. Needs a
-    /// tokio runtime.
+    /// Returns the current health issues as a map from component to description, as reported by
+    /// `/readyz`. The map is empty while the service is healthy. Requires a tokio runtime.
     pub async fn troubles(&self) -> BTreeMap<String, String> {
         match &*self.phase.borrow() {
-            Phase::Ended(Ok(())) => return trouble("it was ended".to_owned()),
-            Phase::Ended(Err(error)) => return trouble(error.to_string()),
+            Phase::Stopped(Ok(())) => return service_issue("the service has stopped".to_owned()),
+            Phase::Stopped(Err(error)) => return service_issue(error.to_string()),
             _ => {}
         }
-        self.window.troubles().await
+        self.state.troubles().await
     }
 
-    /// Stops polling, and waits until what was received is settled, or the drain time-out is over.
+    /// Shuts down gracefully: stops polling, then waits until all received messages are settled or
+    /// the drain timeout expires.
     pub async fn drain(&self) {
         self.begin_to_drain();
         _ = self.ended().await;
     }
 
-    /// As [`Self::drain`], without waiting.
+    /// Starts a drain without waiting for it.
+    // RENAME begin_to_drain request_drain
     pub(crate) fn begin_to_drain(&self) {
-        // Nobody listens any more if it has ended.
-        _ = self.wishes.send(());
+        // Sending fails only if the service has already stopped.
+        _ = self.shutdown_tx.send(());
     }
 
-    /// [`Self::drain`] for programs without a runtime.
+    /// The blocking version of [`Self::drain`], for programs without an async runtime.
     ///
     /// # Panics
-    /// On a thread of a tokio runtime.
+    /// Panics if called from within a tokio runtime.
     pub fn blocking_drain(&self) {
         let runtime = tokio::runtime::Builder::new_current_thread().build();
-        runtime.expect("a runtime can be made").block_on(self.drain());
+        runtime.expect("cannot create a tokio runtime").block_on(self.drain());
     }
 
-    /// Waits until it has ended.
+    /// Waits for the service to stop, without asking it to.
     ///
     /// # Errors
-    /// It could not begin, or a part of it ended again and again.
+    /// Fails if the service could not start, or if its actors reached their restart limit.
     pub async fn ended(&self) -> Result<(), ServiceError> {
-        match self.once(|phase| matches!(phase, Phase::Ended(_))).await {
-            Phase::Ended(end) => end,
+        match self.wait_for_phase(|phase| matches!(phase, Phase::Stopped(_))).await {
+            Phase::Stopped(result) => result,
             _ => Ok(()),
         }
     }
 
-    /// Where metrics, health and status are served, if they are; known when it is ready.
+    /// Returns the admin server's address. Returns `None` if no admin server is configured, before
+    /// the service is [ready](Self::ready), and after it has stopped.
     pub fn admin_address(&self) -> Option<SocketAddr> {
         match &*self.phase.borrow() {
-            Phase::Begun(_, address) => *address,
+            Phase::Started(_, address) => *address,
             _ => None,
         }
     }
 
-    /// Where to see how the actors are, when it is ready.
+    /// Returns the supervisor handle. Panics unless the service is running.
     #[doc(hidden)]
     pub fn board(&self) -> SupervisorHandle {
         match &*self.phase.borrow() {
-            Phase::Begun(board, _) => board.clone(),
-            _ => panic!("the service has not begun, or has ended"),
+            Phase::Started(supervisor, _) => supervisor.clone(),
+            _ => panic!("the service is not running"),
         }
     }
 
-    async fn once(&self, is_wanted: impl Fn(&Phase) -> bool) -> Phase {
+    async fn wait_for_phase(&self, is_wanted: impl Fn(&Phase) -> bool) -> Phase {
         let mut phase = self.phase.clone();
         let found = phase.wait_for(|phase| is_wanted(phase)).await.map(|phase| phase.clone());
-        let panicked = "its thread panicked; the log says why".to_owned();
-        found.unwrap_or(Phase::Ended(Err(ServiceError::GivenUp(panicked))))
+        let panicked = "the service thread panicked; see the log".to_owned();
+        found.unwrap_or(Phase::Stopped(Err(ServiceError::GivenUp(panicked))))
     }
 }
 
-fn trouble(reason: String) -> BTreeMap<String, String> {
+fn service_issue(reason: String) -> BTreeMap<String, String> {
     BTreeMap::from([("service".to_owned(), reason)])
 }
 
-/// From the begin to the end. The admin address is served all the while, and free again before the end is told: who goes on with
-/// another configuration may need it.
-async fn live(
+/// Runs the service from startup to shutdown. The admin server runs throughout, and releases its
+/// address before this function returns, because a reloaded service may need the address.
+async fn run_service(
     plan: Plan,
-    mut wishes: UnboundedReceiver<()>,
+    mut shutdown_rx: UnboundedReceiver<()>,
     phase: &watch::Sender<Phase>,
-    window: Window,
+    state: Window,
 ) -> Result<(), ServiceError> {
     let metrics = Arc::new(metrics(&plan.config));
-    let admin = serve_admin(&plan.config, &metrics, &window)?;
+    let admin = serve_admin(&plan.config, &metrics, &state)?;
     let address = admin.as_ref().map(AdminServer::address);
-    let end = tokio::select! {
-        _ = wishes.recv() => Ok(()),
-        begun = begin(plan, metrics, window) => match begun {
-            Ok(begun) => {
-                phase.send_replace(Phase::Begun(begun.actors.board(), address));
-                work(begun, wishes).await
+    let result = tokio::select! {
+        _ = shutdown_rx.recv() => Ok(()),
+        started = start_components(plan, metrics, state) => match started {
+            Ok(started) => {
+                phase.send_replace(Phase::Started(started.actors.board(), address));
+                run(started, shutdown_rx).await
             }
             Err(error) => Err(error),
         },
@@ -169,39 +165,42 @@ async fn live(
     if let Some(admin) = admin {
         admin.stop().await;
     }
-    end
+    result
 }
 
-async fn work(mut begun: Begun, mut wishes: UnboundedReceiver<()>) -> Result<(), ServiceError> {
-    let board = begun.actors.board();
+async fn run(
+    mut started: Started,
+    mut shutdown_rx: UnboundedReceiver<()>,
+) -> Result<(), ServiceError> {
+    let supervisor = started.actors.board();
     tokio::select! {
-        wish = wishes.recv() => {
-            if wish.is_none() {
-                begun.drain_timeout = Duration::ZERO;
+        request = shutdown_rx.recv() => {
+            if request.is_none() {
+                started.drain_timeout = Duration::ZERO;
             }
-            drain(begun).await;
+            drain(started).await;
             Ok(())
         }
-        reason = board.given_up() => {
-            tracing::error!(reason, "giving up, so that the platform starts hapax anew");
-            drain(begun).await;
+        reason = supervisor.given_up() => {
+            tracing::error!(reason, "restart limit reached; stopping the service");
+            drain(started).await;
             Err(ServiceError::GivenUp(reason))
         }
     }
 }
 
-async fn drain(Begun { actors, sending, drain_timeout }: Begun) {
+async fn drain(Started { actors, exporter, drain_timeout }: Started) {
     let seconds = drain_timeout.as_secs();
     match actors.drain(drain_timeout).await {
-        0 => tracing::info!("drained; nothing is left in memory"),
+        0 => tracing::info!("drained all messages"),
         left => tracing::warn!(
             left,
-            "not drained within {seconds} s; the queue brings the messages again, and if it has dropped some for their \
-             age by then, rewind it, if it can be: what was applied is not applied twice"
+            "drain timed out after {seconds} s; the queue will redeliver the remaining messages; \
+             if they expire first, rewind the queue if possible (applied events are skipped)"
         ),
     }
-    // It ends when it has sent what the actors, which are gone, have left to it.
-    if let Some(sending) = sending {
-        _ = tokio::time::timeout(LAST_SPANS, sending).await;
+    // The exporter exits once it has sent the spans that the stopped actors left behind.
+    if let Some(exporter) = exporter {
+        _ = tokio::time::timeout(TRACE_FLUSH_TIMEOUT, exporter).await;
     }
 }

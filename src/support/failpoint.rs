@@ -1,13 +1,12 @@
-//! Named places at which a drill stops a process, or takes an answer for lost. Nothing happens at them
-//! unless the hidden subcommand `drill-worker` armed one: neither configuration nor environment can.
+//! Failpoints, at which a drill can block a thread or simulate a lost response. Only the hidden
+//! `drill-worker` subcommand can arm one; the configuration and the environment cannot.
 
-#![cfg_attr(not(feature = "cli"), allow(dead_code, reason = "drills alone arm them"))]
+#![cfg_attr(not(feature = "cli"), allow(dead_code, reason = "only drills arm failpoints"))]
 
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-/// A place in the code.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[cfg_attr(feature = "cli", derive(clap::ValueEnum))]
 pub enum FailPoint {
@@ -15,43 +14,43 @@ pub enum FailPoint {
     BeforeCommit,
     /// A batch is committed, and its messages are not yet deleted.
     AfterCommit,
-    /// Messages of the outbox are sent, and their rows are still there.
+    /// Outbox messages are sent, and their rows are not yet deleted.
     AfterSend,
 }
 
-/// What happens there, once.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum FailAction {
-    /// The thread stands still for ever, to be killed with its process.
+    /// Block the thread until the process is killed.
     Halt,
-    /// The thread stands still for a while.
+    /// Block the thread for this duration.
     Pause(Duration),
-    /// What was done is taken for failed.
+    /// Treat the completed operation as failed.
+    // RENAME LoseAnswer LoseResponse
     LoseAnswer,
 }
 
 struct Armed {
     point: FailPoint,
     action: FailAction,
-    is_over: AtomicBool,
+    has_fired: AtomicBool,
 }
 
 static ARMED: OnceLock<Armed> = OnceLock::new();
 
-/// Lets `action` happen at the first time that this process reaches `point`; a second call does nothing.
+/// Triggers `action` the first time this process reaches `point`. Later calls are ignored.
 pub fn arm(point: FailPoint, action: FailAction) {
-    _ = ARMED.set(Armed { point, action, is_over: AtomicBool::new(false) });
+    _ = ARMED.set(Armed { point, action, has_fired: AtomicBool::new(false) });
 }
 
-/// What is printed when an armed point is reached.
+/// The line printed when an armed failpoint is reached.
 pub fn announcement(point: FailPoint) -> String {
     format!("fail point {point:?} reached")
 }
 
-/// Marks a place. Returns whether the answer is to be taken for lost.
+/// Triggers the failpoint if it is armed. Returns whether the caller must simulate a lost response.
 pub fn reach(point: FailPoint) -> bool {
     let Some(armed) = ARMED.get().filter(|armed| armed.point == point) else { return false };
-    if armed.is_over.swap(true, Ordering::SeqCst) {
+    if armed.has_fired.swap(true, Ordering::SeqCst) {
         return false;
     }
     println!("{}", announcement(point));

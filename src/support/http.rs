@@ -1,4 +1,4 @@
-//! HTTP connections that notice when their server has gone, or has another address.
+//! HTTP connection pools that recover from dead servers and DNS changes.
 
 use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
@@ -9,21 +9,21 @@ use reqwest::header::{HeaderName, HeaderValue};
 use reqwest::{Client, ClientBuilder, Url};
 use url::Host;
 
-/// Idle connections are closed after this, before a server's usual keep-alive limit.
+/// Shorter than the usual server keep-alive timeout.
 const POOL_IDLE_TIMEOUT: Duration = Duration::from_secs(30);
-/// Connections are made anew after this time. A busy one would never end by itself, nor notice that the
-/// server has another address now.
-const CONNECTION_AGE: Duration = Duration::from_secs(120);
+/// Connections are replaced at this age. Otherwise a busy one would never pick up a DNS change.
+const MAX_CONNECTION_AGE: Duration = Duration::from_secs(120);
 
 type Settings = Arc<dyn Fn(ClientBuilder) -> ClientBuilder + Send + Sync>;
 
-/// An HTTP client that is replaced when it has reached its age. HTTP/1.1 only: there a request that gets no
-/// answer ends its connection, while one of HTTP/2 goes on to be used. Cheap to clone; clones share the connections.
+/// An HTTP client that is replaced periodically. Clones share the connections.
+///
+/// Uses only HTTP/1.1, where a timeout closes the connection. HTTP/2 would keep using a dead one.
 #[derive(Clone)]
 pub struct Connections {
     current: Arc<Mutex<(Client, Instant)>>,
     max_age: Duration,
-    /// Whether the server is on this machine, where no proxy leads.
+    /// Whether the server has a loopback address, which bypasses any proxy.
     is_local: bool,
     settings: Settings,
 }
@@ -35,10 +35,8 @@ impl fmt::Debug for Connections {
 }
 
 impl Connections {
-    /// To the server of `url`, with `settings` besides the usual ones.
-    ///
-    /// # Errors
-    /// The TLS library could not be initialised.
+    /// Creates a pool for the server of `url`, applying `settings` on top of the defaults. Fails if
+    /// TLS cannot be initialized.
     pub fn new(
         url: &Url,
         settings: impl Fn(ClientBuilder) -> ClientBuilder + Send + Sync + 'static,
@@ -49,16 +47,18 @@ impl Connections {
             tracing::info!(
                 server,
                 proxy,
-                "requests go by the environment's proxy, unless no_proxy names the server"
+                "using the proxy from the environment, unless no_proxy lists this server"
             );
         }
-        Self::with(CONNECTION_AGE, is_local, Arc::new(settings))
+        Self::with(MAX_CONNECTION_AGE, is_local, Arc::new(settings))
     }
 
-    /// Others to the same server.
+    /// Creates a separate pool with the same settings.
+    // RENAME anew separate_pool
     pub fn anew(&self) -> Self {
         let settings = self.settings.clone();
-        Self::with(self.max_age, self.is_local, settings).expect("they could be made before")
+        Self::with(self.max_age, self.is_local, settings)
+            .expect("the settings already built a client")
     }
 
     fn with(max_age: Duration, is_local: bool, settings: Settings) -> reqwest::Result<Self> {
@@ -66,7 +66,7 @@ impl Connections {
         Ok(Self { current, max_age, is_local, settings })
     }
 
-    /// The client of the moment. What is under way on an older one comes to its end.
+    /// Returns the current client. In-flight requests on a replaced client run to completion.
     pub fn client(&self) -> Client {
         let mut current = self.current.lock().unwrap_or_else(PoisonError::into_inner);
         if current.1.elapsed() >= self.max_age
@@ -78,11 +78,10 @@ impl Connections {
     }
 }
 
-/// Elsewhere than on this machine the environment's proxy is used, as curl does: `https_proxy`, `http_proxy`, but for
-/// `no_proxy`.
+/// Like curl, honors `https_proxy`, `http_proxy` and `no_proxy` for remote servers.
 fn client(is_local: bool, settings: &Settings) -> reqwest::Result<Client> {
     let builder = if is_local { Client::builder().no_proxy() } else { Client::builder() };
-    // Another crate may have switched on more of reqwest.
+    // Be explicit, because another crate may have enabled more reqwest features.
     let builder = builder
         .use_rustls_tls()
         .http1_only()
@@ -92,18 +91,17 @@ fn client(is_local: bool, settings: &Settings) -> reqwest::Result<Client> {
     settings(builder).build()
 }
 
-/// The environment's proxy, without what stands there to log in with.
+/// The proxy from the environment, without its credentials.
 fn proxy(url: &Url) -> Option<String> {
-    let of_scheme = format!("{}_proxy", url.scheme());
-    let names =
-        [of_scheme.to_uppercase(), of_scheme, "ALL_PROXY".to_owned(), "all_proxy".to_owned()];
+    let variable = format!("{}_proxy", url.scheme());
+    let names = [variable.to_uppercase(), variable, "ALL_PROXY".to_owned(), "all_proxy".to_owned()];
     let value =
         names.iter().find_map(|name| std::env::var(name).ok().filter(|value| !value.is_empty()))?;
     Some(value.rsplit(['@', '/']).find(|part| !part.is_empty())?.to_owned())
 }
 
-/// The address of a URL's server, if it is one of this machine's own. Other names than `localhost` are not looked up: that can take
-/// long, and a proxy may be the only one who can.
+/// Returns the URL's socket address if it is a loopback address. Does no DNS lookup, which can be
+/// slow or may work only through a proxy.
 pub fn loopback(url: &Url) -> Option<SocketAddr> {
     let ip = match url.host()? {
         Host::Ipv4(ip) => ip.into(),
@@ -116,34 +114,26 @@ pub fn loopback(url: &Url) -> Option<SocketAddr> {
     ip.is_loopback().then_some(SocketAddr::new(ip, url.port_or_known_default()?))
 }
 
-/// A header of the configuration, which no log shows.
-///
-/// # Errors
-/// It cannot be one; the text begins with `headers: `, and is without the value.
+/// Parses a configured header and marks it as sensitive. An error message starts with `headers: `
+/// and never contains the value.
 pub fn secret_header(name: &str, value: &str) -> Result<(HeaderName, HeaderValue), String> {
-    let known = HeaderName::from_bytes(name.as_bytes())
-        .map_err(|_| format!("headers: {name:?} is no header's name"))?;
+    let header_name = HeaderName::from_bytes(name.as_bytes())
+        .map_err(|_| format!("headers: {name:?} is not a valid header name"))?;
     let mut value = HeaderValue::from_str(value)
-        .map_err(|_| format!("headers: the value of {name} cannot stand in a header"))?;
+        .map_err(|_| format!("headers: the value of {name} contains invalid characters"))?;
     value.set_sensitive(true);
-    Ok((known, value))
+    Ok((header_name, value))
 }
 
-/// A body was not read to its end.
 #[derive(Debug, thiserror::Error)]
 pub enum ReadError {
-    /// It has more bytes than this.
-    #[error("it is longer than {0} bytes")]
+    #[error("the response body is longer than {0} bytes")]
     TooLong(usize),
-    /// The connection failed.
     #[error(transparent)]
     Transport(#[from] reqwest::Error),
 }
 
-/// Reads a body of at most `max_bytes`, so that no server can fill the memory.
-///
-/// # Errors
-/// It is longer, or the connection failed.
+/// Reads a body of at most `max_bytes`, so that a server cannot exhaust memory.
 pub async fn read_at_most(
     response: &mut reqwest::Response,
     max_bytes: usize,
@@ -158,7 +148,7 @@ pub async fn read_at_most(
     Ok(body)
 }
 
-/// An error with what led to it: reqwest's own text leaves out what the operating system said.
+/// Formats an error with its sources, because reqwest's message omits the operating system error.
 pub fn with_causes(error: &dyn std::error::Error) -> String {
     let causes = std::iter::successors(error.source(), |error| error.source());
     causes.fold(error.to_string(), |all, cause| format!("{all}: {cause}"))
@@ -170,7 +160,7 @@ mod tests {
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
     #[test]
-    fn this_machine_is_known_by_its_address_or_name() {
+    fn loopback_is_recognized_by_address_or_name() {
         for (url, expected) in [
             ("http://127.0.0.1:19324/x", Some("127.0.0.1:19324")),
             ("https://[::1]", Some("[::1]:443")),
@@ -185,7 +175,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn connections_are_made_anew_when_they_are_old() {
+    async fn old_connections_are_replaced() {
         for (max_age, expected) in [(Duration::from_secs(60), 1), (Duration::ZERO, 3)] {
             let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
             let url = format!("http://{}/", listener.local_addr().unwrap());
@@ -197,8 +187,8 @@ mod tests {
                     tokio::spawn(async move {
                         let mut request = [0; 4_096];
                         while stream.read(&mut request).await.is_ok_and(|bytes| bytes > 0) {
-                            let answer = b"HTTP/1.1 200 OK\r\ncontent-length: 0\r\n\r\n";
-                            stream.write_all(answer).await.unwrap();
+                            let response = b"HTTP/1.1 200 OK\r\ncontent-length: 0\r\n\r\n";
+                            stream.write_all(response).await.unwrap();
                         }
                     });
                 }

@@ -2,12 +2,12 @@
 
 use tokio::signal::unix::{SignalKind, signal};
 
-/// Waits for SIGTERM or SIGINT and returns its name. From then on another one ends the process at
-/// once, with 128 and its number as the shell would report it.
+/// Waits for SIGTERM or SIGINT and returns its name. A second signal then exits the process
+/// immediately, with status 128 plus the signal number.
 pub async fn stop_requested() -> &'static str {
-    const INSTALLS: &str = "signal handlers can be installed on a running runtime";
-    let mut terminate = signal(SignalKind::terminate()).expect(INSTALLS);
-    let mut interrupt = signal(SignalKind::interrupt()).expect(INSTALLS);
+    const INSTALL_FAILED: &str = "cannot install a signal handler";
+    let mut terminate = signal(SignalKind::terminate()).expect(INSTALL_FAILED);
+    let mut interrupt = signal(SignalKind::interrupt()).expect(INSTALL_FAILED);
     let name = tokio::select! {
         _ = terminate.recv() => "SIGTERM",
         _ = interrupt.recv() => "SIGINT",
@@ -17,7 +17,7 @@ pub async fn stop_requested() -> &'static str {
             _ = terminate.recv() => 143,
             _ = interrupt.recv() => 130,
         };
-        tracing::warn!("second signal: ending at once");
+        tracing::warn!("received a second signal; exiting immediately");
         std::process::exit(code);
     });
     name

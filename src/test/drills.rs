@@ -1,4 +1,4 @@
-//! The ways in which an event can come to its effect. All of them have to end in the same rows.
+//! Applies the same events under different delivery scenarios, and checks that the rows match.
 
 use std::collections::{BTreeMap, HashSet};
 use std::panic::resume_unwind;
@@ -7,8 +7,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use diesel::connection::SimpleConnection;
 
-use super::tables::{Columns, State};
-use super::{Verdict, World, decode, envelope};
+use super::tables::{Columns, Snapshot};
+use super::verdict::Verdict;
+use super::world::{World, decode, envelope};
 use crate::applier::{AnyApplier, Error, RawEvent, Tx};
 use crate::config::Config;
 use crate::event::Event;
@@ -20,19 +21,19 @@ pub struct Drills<'a> {
     service: &'a dyn Fn() -> Service,
     schema: &'a str,
     events: Vec<Event>,
-    /// What the events leave when each comes once, alone, in their order.
-    expected: State,
-    /// What is different each time.
+    /// The baseline: the rows after applying each event once, individually and in order.
+    expected: Snapshot,
+    /// Nondeterministic columns, which are excluded from comparisons.
     ignored: Columns,
     notes: Vec<String>,
 }
 
-/// What happens when an applier has returned `Ok`.
+/// The fault to inject after an applier succeeds.
 #[derive(Clone)]
 enum Fault {
     Error,
     Panic,
-    /// It is written down.
+    /// Injects nothing, and sets the flag to record the success.
     None(Arc<AtomicBool>),
 }
 
@@ -74,22 +75,22 @@ impl<'a> Drills<'a> {
         // The drills add their own duplicates, and expect each given event to be new.
         let mut seen = HashSet::new();
         events.retain(|event| seen.insert((event.id.clone(), event.digest)));
-        let (expected, ignored) = (State::default(), Columns::new());
+        let (expected, ignored) = (Snapshot::default(), Columns::new());
         Ok(Self { config, service, schema, events, expected, ignored, notes: Vec::new() })
     }
 
-    /// Returns what is seldom meant so.
+    /// Returns warnings about behavior that is allowed but probably unintended.
     pub fn exactly_once(&mut self) -> Result<Vec<String>, String> {
-        let changing = self.take_as_expected()?;
+        let changing = self.record_baseline()?;
         self.after_rollbacks()?;
-        self.together(usize::MAX)?;
-        self.together(2)?;
+        self.in_batches(usize::MAX)?;
+        self.in_batches(2)?;
         self.without_tables(&changing)?;
         Ok(std::mem::take(&mut self.notes))
     }
 
     pub fn in_any_order(&mut self) -> Result<(), String> {
-        self.take_as_expected()?;
+        self.record_baseline()?;
         let world = self.world()?;
         let mut waiting: Vec<&Event> = self.events.iter().rev().collect();
         while !waiting.is_empty() {
@@ -97,29 +98,30 @@ impl<'a> Drills<'a> {
             let mut open = Vec::new();
             waiting.retain(|event| {
                 let verdict = world.apply(&[event], |applier| applier).remove(0);
-                let is_open = verdict != Verdict::Applied;
-                open.extend(is_open.then(|| (event.id.clone(), verdict)));
-                is_open
+                let is_pending = verdict != Verdict::Applied;
+                open.extend(is_pending.then(|| (event.id.clone(), verdict)));
+                is_pending
             });
             let is_final =
                 |(_, verdict): &&(String, Verdict)| !matches!(verdict, Verdict::Retried(_));
             if let Some((id, verdict)) = open.iter().find(is_final) {
                 return Err(format!(
-                    "delivered before what it needs, {id:?} is {verdict}\n\nNobody tries that again by itself: return \
-                     `Error::retry` where something may still come"
+                    "when delivered out of order, {id:?} is {verdict}\n\nhapax does not retry \
+                     such an event automatically; return `Error::retry` if it depends on an event \
+                     that may arrive later"
                 ));
             }
             if let Some((id, verdict)) = open.last().filter(|_| waiting.len() == before) {
                 return Err(format!(
-                    "delivered in another order, {id:?} is never applied, but {verdict}"
+                    "when delivered out of order, {id:?} is never applied; it is {verdict}"
                 ));
             }
         }
         self.compare(
             &world,
-            "delivered in the reverse order, the events leave other rows",
-            "hapax promises no order, and an event that was held can come hours after younger ones: compare \
-             the events' times before a value is set",
+            "the events produce different rows when delivered in reverse order",
+            "hapax does not guarantee order, and a held event can be applied hours after newer \
+             ones; compare event times before overwriting a value",
         )
     }
 
@@ -127,15 +129,15 @@ impl<'a> Drills<'a> {
         World::open(self.config, &(self.service)(), self.schema)
     }
 
-    /// Returns the first event of each type that changes a table.
-    fn take_as_expected(&mut self) -> Result<BTreeMap<String, usize>, String> {
-        let (expected, changing) = self.alone()?;
+    /// Returns, for each event type, the index of the first event that changes a table.
+    fn record_baseline(&mut self) -> Result<BTreeMap<String, usize>, String> {
+        let (expected, changing) = self.apply_individually()?;
         self.expected = expected;
-        self.leave_out_unsteady()?;
+        self.ignore_unstable_columns()?;
         Ok(changing)
     }
 
-    fn alone(&self) -> Result<(State, BTreeMap<String, usize>), String> {
+    fn apply_individually(&self) -> Result<(Snapshot, BTreeMap<String, usize>), String> {
         let world = self.world()?;
         let (mut tables, mut changing) = (world.tables()?, BTreeMap::new());
         for (number, event) in self.events.iter().enumerate() {
@@ -146,33 +148,33 @@ impl<'a> Drills<'a> {
             }
             tables = next;
         }
-        let state = world.state()?;
+        let snapshot = world.snapshot()?;
         for event in &self.events {
             match world.apply(&[event], |applier| applier).remove(0) {
                 Verdict::Duplicate => {}
                 verdict => {
                     return Err(format!(
-                        "delivered again, {:?} is no duplicate, but {verdict}",
+                        "{:?} should be a duplicate when redelivered, but is {verdict}",
                         event.id
                     ));
                 }
             }
         }
-        Ok((state, changing))
+        Ok((snapshot, changing))
     }
 
     fn after_rollbacks(&mut self) -> Result<(), String> {
         let world = self.world()?;
         for event in &self.events {
-            let before = world.state()?;
+            let before = world.snapshot()?;
             for fault in [Fault::Error, Fault::Panic] {
                 world.apply(&[event], |applier| Arc::new(Faulty(applier, fault)));
-                if let Some(difference) = before.difference(&world.state()?, &Columns::new()) {
-                    let what = format!("{:?} was rolled back, and has changed something", event.id);
+                if let Some(difference) = before.difference(&world.snapshot()?, &Columns::new()) {
+                    let subject = format!("{:?} left changes behind after a rollback", event.id);
                     return Err(report(
-                        &what,
-                        "its applier writes outside the transaction, or commits it: all changes have to go through \
-                         the connection that it is given",
+                        &subject,
+                        "the applier commits the transaction or writes outside it; make all \
+                         changes through the given connection, and do not commit",
                         &difference,
                     ));
                 }
@@ -181,48 +183,51 @@ impl<'a> Drills<'a> {
         }
         self.compare(
             &world,
-            "applied after they were rolled back twice, the events leave other rows",
-            "an applier keeps something between events, which no rollback takes back: keep it in a table",
+            "the events produce different rows when applied after two rollbacks",
+            "an applier keeps state between events that a rollback does not undo; store that \
+             state in a table",
         )
     }
 
-    /// Events of one type that follow each other, so many in a transaction at most.
-    fn together(&mut self, size: usize) -> Result<(), String> {
+    /// Applies consecutive events of one type in batches of up to `size`.
+    fn in_batches(&mut self, size: usize) -> Result<(), String> {
         let world = self.world()?;
         let events: Vec<&Event> = self.events.iter().collect();
         let mut notes = Vec::new();
-        let of_one_type = |one: &&Event, other: &&Event| one.event_type == other.event_type;
-        for batch in events.chunk_by(of_one_type).flat_map(|events| events.chunks(size)) {
+        let same_type = |one: &&Event, other: &&Event| one.event_type == other.event_type;
+        for batch in events.chunk_by(same_type).flat_map(|events| events.chunks(size)) {
             let verdicts = world.apply(batch, |applier| applier);
             for (event, verdict) in
                 batch.iter().zip(verdicts).filter(|(_, found)| *found != Verdict::Applied)
             {
-                // As the service does it: smaller batches, at last alone.
+                // Like the service, fall back to applying the event individually.
                 must_apply(&world, event)?;
-                notes.push(format!("{:?} is applied alone, but with others {verdict}", event.id));
+                notes
+                    .push(format!("{:?} succeeds alone, but in a batch it is {verdict}", event.id));
             }
         }
         self.notes.extend(notes);
-        let what = match size {
-            usize::MAX => "all in one transaction, the events leave other rows".to_owned(),
-            size => format!("{size} in a transaction, the events leave other rows"),
+        let subject = match size {
+            usize::MAX => "the events produce different rows in a single batch".to_owned(),
+            size => format!("the events produce different rows in batches of {size}"),
         };
         self.compare(
             &world,
-            &what,
-            "`apply_batch` does not do what `apply` does for each event; mind several events for one row",
+            &subject,
+            "`apply_batch` must have the same effect as calling `apply` for each event; check how \
+             it handles several events for the same row",
         )
     }
 
-    /// Without its tables, an applier that returns its errors fails.
+    /// Detects swallowed database errors: an applier must fail when its tables are missing.
     fn without_tables(&self, changing: &BTreeMap<String, usize>) -> Result<(), String> {
         let world = self.world()?;
-        let names = world.own.names(&world.store).map_err(|error| error.to_string())?;
+        let names = world.user_tables.names(&world.store).map_err(|error| error.to_string())?;
         for name in names {
             let quote = world.store.kind().quote();
             let sql =
                 format!("ALTER TABLE {quote}{name}{quote} RENAME TO {quote}{name}_gone{quote}");
-            // Not in a transaction, which MySQL would end.
+            // Runs outside a transaction, because DDL commits implicitly on MySQL.
             let renamed = world.store.run_alone(|db| db.batch_execute(&sql));
             renamed.map_err(|error| error.to_string())?.map_err(|error| error.to_string())?;
         }
@@ -233,8 +238,9 @@ impl<'a> Drills<'a> {
             world.apply(&[event], |applier| Arc::new(Faulty(applier, fault)));
             if is_ok.load(Ordering::Relaxed) {
                 return Err(format!(
-                    "{:?} succeeded though its tables were gone\n\nThe applier of {event_type:?} swallows the database's \
-                     errors, and the event would be lost: return them, with `?`",
+                    "{:?} succeeded although its tables were missing\n\nThe applier for \
+                     {event_type:?} ignores database errors, so the event would be lost; \
+                     propagate them with `?`",
                     event.id
                 ));
             }
@@ -242,50 +248,51 @@ impl<'a> Drills<'a> {
         Ok(())
     }
 
-    fn compare(&mut self, world: &World, what: &str, meaning: &str) -> Result<(), String> {
-        let found = world.state()?;
+    fn compare(&mut self, world: &World, subject: &str, advice: &str) -> Result<(), String> {
+        let found = world.snapshot()?;
         if self.expected.difference(&found, &self.ignored).is_none() {
             return Ok(());
         }
-        // Runs within one second tell nothing of a clock that counts them.
-        self.leave_out_unsteady()?;
+        // Check again: a timestamp column looks stable if both earlier runs fell in the same
+        // second.
+        self.ignore_unstable_columns()?;
         match self.expected.difference(&found, &self.ignored) {
             None => Ok(()),
-            Some(difference) => Err(report(what, meaning, &difference)),
+            Some(difference) => Err(report(subject, advice, &difference)),
         }
     }
 
-    /// Finds out by another equal run what is different each time.
-    fn leave_out_unsteady(&mut self) -> Result<(), String> {
-        let (again, _) = self.alone()?;
-        let Some(unsteady) = self.expected.unsteady(&again) else {
+    /// Repeats the baseline run to find nondeterministic columns.
+    fn ignore_unstable_columns(&mut self) -> Result<(), String> {
+        let (again, _) = self.apply_individually()?;
+        let Some(unstable_columns) = self.expected.unstable_columns(&again) else {
             let difference = self.expected.difference(&again, &Columns::new()).unwrap_or_default();
             return Err(report(
-                "two equal runs leave different rows",
-                "what an event does must follow from the event and the tables, not from the clock, a random number or a \
-                 `static`",
+                "two identical runs produce different rows",
+                "an event's effect must depend only on the event and the tables, not on the \
+                 clock, a random number or a `static`",
                 &difference,
             ));
         };
-        let new = unsteady.difference(&self.ignored);
+        let new = unstable_columns.difference(&self.ignored);
         self.notes.extend(new.map(|(table, column)| {
             format!(
-                "{table}.{column} is another each time: it comes from the clock, a random number or a `static`, so it is \
-                 not compared; take such a value from the event if it matters"
+                "{table}.{column} differs between runs and is not compared; if the value matters, \
+                 take it from the event instead of the clock, a random number or a `static`"
             )
         }));
-        self.ignored.extend(unsteady);
+        self.ignored.extend(unstable_columns);
         Ok(())
     }
 }
 
-fn report(what: &str, meaning: &str, difference: &str) -> String {
-    format!("{what}\n\n{difference}\n\n{meaning}")
+fn report(subject: &str, advice: &str, difference: &str) -> String {
+    format!("{subject}\n\n{difference}\n\n{advice}")
 }
 
 fn must_apply(world: &World, event: &Event) -> Result<(), String> {
     match world.apply(&[event], |applier| applier).remove(0) {
         Verdict::Applied => Ok(()),
-        verdict => Err(format!("{:?} is not applied, but {verdict}", event.id)),
+        verdict => Err(format!("{:?} is not applied; it is {verdict}", event.id)),
     }
 }

@@ -1,8 +1,13 @@
-//! The Relay's rules, in modelled time.
+//! Tests of the relay scheduler in simulated time.
 
 use std::time::{Duration, Instant};
 
-use super::*;
+use super::dispatch::RelayScheduler;
+use super::dispatch::{DATABASE_RETRY_DELAY, LEASE_MARGIN, ORDER_BACKOFF, SETTLE_INTERVAL};
+use super::target_queue::{MAX_FOLLOWERS, TARGET_BACKOFF};
+use super::types::*;
+use crate::outbox::message::Outcome;
+use crate::support::backoff::Jitter;
 
 const GIVE_UP_AFTER: Duration = Duration::from_secs(3_600);
 const LEASE: Duration = Duration::from_secs(10);
@@ -17,37 +22,39 @@ fn settings() -> Settings {
     }
 }
 
-/// A mind, and the time there.
-struct World {
-    mind: Mind<u32>,
+struct Harness {
+    scheduler: RelayScheduler<u32>,
     now: Instant,
 }
 
-impl World {
-    /// The first look has told that nothing is due or paused.
+impl Harness {
+    /// Starts after a first scan that found nothing due or paused.
     fn new(targets: Vec<Settings>) -> Self {
         let now = Instant::now();
-        let mut world = Self { mind: Mind::new(targets, GIVE_UP_AFTER, now), now };
-        assert!(matches!(world.next(), Some(Do::Look { whole: true })));
-        world.handle(Input::Looked { found: Some((vec![], vec![])) });
-        world
+        let mut harness = Self {
+            scheduler: RelayScheduler::new(targets, GIVE_UP_AFTER, &Jitter::seeded(1), now),
+            now,
+        };
+        assert!(matches!(harness.next(), Some(Command::Scan { full: true })));
+        harness.handle(Input::Scanned { found: Some((vec![], vec![])) });
+        harness
     }
 
-    fn next(&mut self) -> Option<Do<u32>> {
-        self.mind.next(self.now)
+    fn next(&mut self) -> Option<Command<u32>> {
+        self.scheduler.next(self.now)
     }
 
     fn handle(&mut self, input: Input<u32>) {
-        self.mind.handle(self.now, input);
+        self.scheduler.handle(self.now, input);
     }
 
     fn message(&self, body: u32) -> Message<u32> {
         let leased_until = self.now + LEASE;
-        Message { leased_until, age: Duration::ZERO, tries: 0, order: None, body }
+        Message { leased_until, age: Duration::ZERO, attempts: 0, order: None, body }
     }
 
-    fn ordered(&self, id: i64, key: &str, behind: Option<i64>) -> Message<u32> {
-        let order = Some(Order { key: key.to_owned(), id, behind });
+    fn ordered(&self, id: i64, key: &str, predecessor: Option<i64>) -> Message<u32> {
+        let order = Some(Order { key: key.to_owned(), id, predecessor });
         Message { order, ..self.message(id as u32) }
     }
 
@@ -56,218 +63,230 @@ impl World {
         self.handle(Input::Committed { target, messages });
     }
 
-    /// The bodies of the next request.
+    /// The target and messages of the next request.
     fn sends(&mut self) -> Option<(usize, Vec<Message<u32>>)> {
         match self.next() {
-            Some(Do::Send { target, messages }) => Some((target, messages)),
+            Some(Command::Send { target, messages }) => Some((target, messages)),
             None => None,
             other => panic!("{other:?}"),
         }
     }
 
     fn sends_one(&mut self) -> Message<u32> {
-        self.sends().expect("something is sent").1.remove(0)
+        self.sends().expect("expected a Send command").1.remove(0)
     }
 
-    fn answer(&mut self, message: Message<u32>, outcome: Outcome) {
-        self.handle(Input::Tried { target: 0, messages: vec![(message, outcome)] });
+    fn respond(&mut self, message: Message<u32>, outcome: Outcome) {
+        self.handle(Input::Attempted { target: 0, messages: vec![(message, outcome)] });
     }
 
-    /// What is written down next: bodies and fates.
-    fn settles(&mut self) -> Vec<(u32, Fate)> {
-        let Some(Do::Settle { messages, .. }) = self.next() else { panic!("nothing is settled") };
-        let fates =
-            messages.iter().map(|(_, message, fate)| (message.body, fate.clone())).collect();
-        self.handle(Input::Settled { messages, worked: true });
-        fates
-    }
-}
-
-fn taken(messages: Vec<Message<u32>>, has_more: bool) -> Option<Taken<u32>> {
-    Some(Taken { messages, has_more, is_full: false })
-}
-
-fn trouble() -> Outcome {
-    Outcome::Later { reason: "away".into(), wait: Duration::ZERO, is_of_target: true }
-}
-
-#[test]
-fn what_was_committed_is_sent_at_once_and_its_row_goes() {
-    let mut world = World::new(vec![settings()]);
-    world.commit(0, &[1, 2, 3]);
-    let (one, two) = (world.sends_one(), world.sends_one());
-    assert!(world.sends().is_none(), "two requests at most");
-    world.answer(one, Outcome::Sent);
-    assert_eq!(world.sends_one().body, 3);
-    assert_eq!(world.settles(), [(1, Fate::Sent)]);
-    world.answer(two, Outcome::Never("422".into()));
-    assert!(world.next().is_none(), "a moment later, with others");
-    world.now += SETTLE_INTERVAL;
-    assert_eq!(world.settles(), [(2, Fate::Dead("422".into()))]);
-}
-
-#[test]
-fn a_target_that_does_not_work_gets_one_request_at_a_time_and_holds_up_nobody() {
-    let mut world = World::new(vec![settings(), settings()]);
-    world.commit(0, &[1, 2, 3, 4]);
-    let (one, two) = (world.sends_one(), world.sends_one());
-    world.answer(one, trouble());
-    world.answer(two, trouble());
-    assert_eq!(world.settles().len(), 2);
-    assert!(world.mind.is_in_trouble(0));
-    world.commit(1, &[9]);
-    assert_eq!(world.sends().unwrap().0, 1, "the other target's");
-    assert!(world.sends().is_none(), "the first has a pause");
-    world.now += Duration::from_millis(200);
-    let three = world.sends_one();
-    assert!(world.sends().is_none(), "one request finds out");
-    world.answer(three, Outcome::Sent);
-    assert!(!world.mind.is_in_trouble(0));
-    assert_eq!(world.sends_one().body, 4);
-}
-
-#[test]
-fn a_request_that_fails_is_one_failure_however_many_messages_it_had() {
-    let mut world = World::new(vec![Settings { max_batch: 16, ..settings() }]);
-    world.commit(0, &(0..16).collect::<Vec<u32>>());
-    let (target, messages) = world.sends().unwrap();
-    let messages = messages.into_iter().map(|message| (message, trouble())).collect();
-    world.handle(Input::Tried { target, messages });
-    assert_eq!(world.settles().len(), 16);
-    world.commit(0, &[99]);
-    world.now += TARGET_PAUSES.0;
-    assert_eq!(world.sends_one().body, 99);
-}
-
-#[test]
-fn pauses_grow_with_the_message_until_it_is_given_up() {
-    // Fourteen pauses are less than an hour, and fifteen are more.
-    for (tries, expected) in [(0, Some(1)), (4, Some(16)), (14, Some(600)), (15, None)] {
-        let mut world = World::new(vec![settings()]);
-        // However long it waited before it was tried.
-        let age = Duration::from_secs(1_000_000);
-        let message = Message { age, tries, ..world.message(1) };
-        world.handle(Input::Committed { target: 0, messages: vec![message] });
-        let message = world.sends_one();
-        world.answer(message, trouble());
-        let fate = match expected {
-            Some(pause) => Fate::Later(Duration::from_secs(pause), Some("away".into())),
-            None => Fate::Dead("away".into()),
+    /// Completes the next `Settle` command, and returns its bodies and dispositions.
+    fn settles(&mut self) -> Vec<(u32, Disposition)> {
+        let Some(Command::Settle { messages, .. }) = self.next() else {
+            panic!("expected a Settle command")
         };
-        assert_eq!(world.settles(), [(1, fate)], "{tries}");
+        let dispositions = messages
+            .iter()
+            .map(|(_, message, disposition)| (message.body, disposition.clone()))
+            .collect();
+        self.handle(Input::Settled { messages, succeeded: true });
+        dispositions
+    }
+}
+
+fn leased(messages: Vec<Message<u32>>, has_more: bool) -> Option<Leased<u32>> {
+    Some(Leased { messages, has_more, is_full: false })
+}
+
+fn target_failure() -> Outcome {
+    Outcome::Transient { reason: "unavailable".into(), wait: Duration::ZERO, is_target_wide: true }
+}
+
+#[test]
+fn a_committed_message_is_sent_immediately_and_settled() {
+    let mut harness = Harness::new(vec![settings()]);
+    harness.commit(0, &[1, 2, 3]);
+    let (one, two) = (harness.sends_one(), harness.sends_one());
+    assert!(harness.sends().is_none(), "two requests at most");
+    harness.respond(one, Outcome::Sent);
+    assert_eq!(harness.sends_one().body, 3);
+    assert_eq!(harness.settles(), [(1, Disposition::Sent)]);
+    harness.respond(two, Outcome::Permanent("422".into()));
+    assert!(harness.next().is_none(), "the update is batched");
+    harness.now += SETTLE_INTERVAL;
+    assert_eq!(harness.settles(), [(2, Disposition::Dead("422".into()))]);
+}
+
+#[test]
+fn a_suspended_target_is_probed_without_blocking_others() {
+    let mut harness = Harness::new(vec![settings(), settings()]);
+    harness.commit(0, &[1, 2, 3, 4]);
+    let (one, two) = (harness.sends_one(), harness.sends_one());
+    harness.respond(one, target_failure());
+    harness.respond(two, target_failure());
+    assert_eq!(harness.settles().len(), 2);
+    assert!(harness.scheduler.is_suspended(0));
+    harness.commit(1, &[9]);
+    assert_eq!(harness.sends().unwrap().0, 1, "the other target still sends");
+    assert!(harness.sends().is_none(), "the first target is suspended");
+    harness.now += Duration::from_millis(200);
+    let three = harness.sends_one();
+    assert!(harness.sends().is_none(), "only one probe at a time");
+    harness.respond(three, Outcome::Sent);
+    assert!(!harness.scheduler.is_suspended(0));
+    assert_eq!(harness.sends_one().body, 4);
+}
+
+#[test]
+fn a_failed_batch_counts_as_one_failure() {
+    let mut harness = Harness::new(vec![Settings { max_batch: 16, ..settings() }]);
+    harness.commit(0, &(0..16).collect::<Vec<u32>>());
+    let (target, messages) = harness.sends().unwrap();
+    let messages = messages.into_iter().map(|message| (message, target_failure())).collect();
+    harness.handle(Input::Attempted { target, messages });
+    assert_eq!(harness.settles().len(), 16);
+    harness.commit(0, &[99]);
+    harness.now += TARGET_BACKOFF.initial;
+    assert_eq!(harness.sends_one().body, 99);
+}
+
+#[test]
+fn backoff_grows_until_the_message_becomes_a_dead_letter() {
+    // Fourteen delays add up to less than an hour, and fifteen to more.
+    for (attempts, expected) in [(0, Some(1)), (4, Some(16)), (14, Some(600)), (15, None)] {
+        let mut harness = Harness::new(vec![settings()]);
+        // Time spent before the first attempt does not count.
+        let age = Duration::from_secs(1_000_000);
+        let message = Message { age, attempts, ..harness.message(1) };
+        harness.handle(Input::Committed { target: 0, messages: vec![message] });
+        let message = harness.sends_one();
+        harness.respond(message, target_failure());
+        let disposition = match expected {
+            Some(delay) => {
+                Disposition::Retry(Duration::from_secs(delay), Some("unavailable".into()))
+            }
+            None => Disposition::Dead("unavailable".into()),
+        };
+        assert_eq!(harness.settles(), [(1, disposition)], "{attempts}");
     }
 }
 
 #[test]
-fn what_is_not_sent_within_its_lease_is_left_to_the_table() {
-    let mut world = World::new(vec![settings()]);
-    world.commit(0, &[1, 2, 3]);
-    let (_, _) = (world.sends_one(), world.sends_one());
-    world.now += LEASE - settings().timeout + Duration::from_millis(1);
-    let late = world.message(1);
-    world.answer(late, Outcome::Sent);
-    assert_eq!(world.settles(), [(1, Fate::Sent), (3, Fate::Later(Duration::ZERO, None))]);
-    assert!(matches!(world.next(), Some(Do::Take { .. })), "it is due at once");
+fn a_message_is_released_before_its_lease_expires() {
+    let mut harness = Harness::new(vec![settings()]);
+    harness.commit(0, &[1, 2, 3]);
+    let (_, _) = (harness.sends_one(), harness.sends_one());
+    harness.now += LEASE - settings().timeout + Duration::from_millis(1);
+    let late = harness.message(1);
+    harness.respond(late, Outcome::Sent);
+    assert_eq!(
+        harness.settles(),
+        [(1, Disposition::Sent), (3, Disposition::Retry(Duration::ZERO, None))]
+    );
+    assert!(matches!(harness.next(), Some(Command::Lease { .. })), "it is due at once");
 }
 
 #[test]
-fn messages_of_a_key_are_sent_one_after_the_other() {
-    let mut world = World::new(vec![settings()]);
+fn messages_with_one_ordering_key_are_sent_sequentially() {
+    let mut harness = Harness::new(vec![settings()]);
     let messages = vec![
-        world.ordered(1, "a", None),
-        world.ordered(2, "a", Some(1)),
-        world.ordered(3, "b", None),
-        world.ordered(4, "a", Some(2)),
+        harness.ordered(1, "a", None),
+        harness.ordered(2, "a", Some(1)),
+        harness.ordered(3, "b", None),
+        harness.ordered(4, "a", Some(2)),
     ];
-    world.handle(Input::Taken { target: 0, taken: taken(messages, false) });
-    let (first, other) = (world.sends_one(), world.sends_one());
-    assert_eq!((first.body, other.body), (1, 3), "another key waits for nobody");
-    world.answer(other, Outcome::Sent);
-    assert!(matches!(world.next(), Some(Do::Settle { .. })));
-    assert!(world.sends().is_none());
-    world.answer(first, Outcome::Sent);
-    let second = world.sends_one();
+    harness.handle(Input::Leased { target: 0, leased: leased(messages, false) });
+    let (first, other) = (harness.sends_one(), harness.sends_one());
+    assert_eq!((first.body, other.body), (1, 3), "keys are independent");
+    harness.respond(other, Outcome::Sent);
+    assert!(matches!(harness.next(), Some(Command::Settle { .. })));
+    assert!(harness.sends().is_none());
+    harness.respond(first, Outcome::Sent);
+    let second = harness.sends_one();
     assert_eq!(second.body, 2);
-    // It fails: those behind it wait as long as it does.
-    world.answer(second, trouble());
-    world.handle(Input::Settled { messages: vec![], worked: true });
-    let fates = world.settles();
-    let pause = Duration::from_secs(1);
-    assert_eq!(fates[1], (2, Fate::Later(pause, Some("away".into()))));
-    assert_eq!(fates[2], (4, Fate::Later(pause, None)));
+    // The followers of a failed message are delayed as long as that message.
+    harness.respond(second, target_failure());
+    harness.handle(Input::Settled { messages: vec![], succeeded: true });
+    let dispositions = harness.settles();
+    let delay = Duration::from_secs(1);
+    assert_eq!(dispositions[1], (2, Disposition::Retry(delay, Some("unavailable".into()))));
+    assert_eq!(dispositions[2], (4, Disposition::Retry(delay, None)));
 }
 
 #[test]
 fn a_message_whose_predecessor_is_elsewhere_is_given_back() {
-    let mut world = World::new(vec![settings()]);
-    let message = world.ordered(5, "a", Some(4));
-    world.handle(Input::Taken { target: 0, taken: taken(vec![message], false) });
-    assert_eq!(world.settles(), [(5, Fate::Later(ORDER_PAUSES.0, None))]);
-    assert!(world.sends().is_none());
+    let mut harness = Harness::new(vec![settings()]);
+    let message = harness.ordered(5, "a", Some(4));
+    harness.handle(Input::Leased { target: 0, leased: leased(vec![message], false) });
+    assert_eq!(harness.settles(), [(5, Disposition::Retry(ORDER_BACKOFF.initial, None))]);
+    assert!(harness.sends().is_none());
 }
 
 #[test]
-fn what_is_taken_while_its_predecessor_fails_does_not_overtake_it() {
-    for outcome in [trouble(), Outcome::Never("no".into())] {
-        let mut world = World::new(vec![Settings { stops_at_dead: true, ..settings() }]);
-        let first = world.ordered(1, "a", None);
-        world.handle(Input::Taken { target: 0, taken: taken(vec![first], false) });
-        let first = world.sends_one();
-        world.handle(Input::Written { target: 0 });
-        assert!(matches!(world.next(), Some(Do::Take { .. })));
-        world.answer(first, outcome);
-        let second = world.ordered(2, "a", Some(1));
-        world.handle(Input::Taken { target: 0, taken: taken(vec![second], false) });
-        world.now += Duration::from_millis(500);
-        let fates = world.settles();
-        assert_eq!(fates[1], (2, Fate::Later(ORDER_PAUSES.0, None)), "{fates:?}");
+fn a_message_does_not_overtake_a_failed_predecessor() {
+    for outcome in [target_failure(), Outcome::Permanent("no".into())] {
+        let mut harness = Harness::new(vec![Settings { stops_at_dead: true, ..settings() }]);
+        let first = harness.ordered(1, "a", None);
+        harness.handle(Input::Leased { target: 0, leased: leased(vec![first], false) });
+        let first = harness.sends_one();
+        harness.handle(Input::Written { target: 0 });
+        assert!(matches!(harness.next(), Some(Command::Lease { .. })));
+        harness.respond(first, outcome);
+        let second = harness.ordered(2, "a", Some(1));
+        harness.handle(Input::Leased { target: 0, leased: leased(vec![second], false) });
+        harness.now += Duration::from_millis(500);
+        let dispositions = harness.settles();
+        assert_eq!(
+            dispositions[1],
+            (2, Disposition::Retry(ORDER_BACKOFF.initial, None)),
+            "{dispositions:?}"
+        );
     }
 }
 
 #[test]
-fn a_dead_message_stops_its_key_only_where_the_target_says_so() {
+fn a_dead_letter_blocks_its_key_only_if_configured() {
     for stops_at_dead in [false, true] {
-        let mut world = World::new(vec![Settings { stops_at_dead, ..settings() }]);
-        let messages = vec![world.ordered(1, "a", None), world.ordered(2, "a", Some(1))];
-        world.handle(Input::Taken { target: 0, taken: taken(messages, false) });
-        let first = world.sends_one();
-        world.answer(first, Outcome::Never("no".into()));
-        match stops_at_dead {
-            false => assert_eq!(world.sends_one().body, 2),
-            true => assert_eq!(world.settles()[1], (2, Fate::Later(ORDER_PAUSES.0, None))),
+        let mut harness = Harness::new(vec![Settings { stops_at_dead, ..settings() }]);
+        let messages = vec![harness.ordered(1, "a", None), harness.ordered(2, "a", Some(1))];
+        harness.handle(Input::Leased { target: 0, leased: leased(messages, false) });
+        let first = harness.sends_one();
+        harness.respond(first, Outcome::Permanent("no".into()));
+        if stops_at_dead {
+            assert_eq!(harness.settles()[1], (2, Disposition::Retry(ORDER_BACKOFF.initial, None)));
+        } else {
+            assert_eq!(harness.sends_one().body, 2);
         }
     }
 }
 
 #[test]
-fn a_target_that_wants_no_more_is_paused() {
-    let mut world = World::new(vec![settings()]);
-    world.commit(0, &[1, 2, 3]);
-    let message = world.sends_one();
-    world.answer(message, Outcome::Gone("410".into()));
-    assert!(matches!(world.next(), Some(Do::Pause { target: 0, .. })));
-    assert_eq!(
-        world.settles().len(),
-        3,
-        "whoever discards what waits for it finds all in the table"
-    );
-    assert!(world.next().is_none() && !world.mind.keeps_up(0));
-    world.handle(Input::Looked { found: Some((vec![], vec![])) });
-    assert!(matches!(world.next(), Some(Do::Take { .. })), "a person let it go on");
+fn a_410_response_pauses_the_target() {
+    let mut harness = Harness::new(vec![settings()]);
+    harness.commit(0, &[1, 2, 3]);
+    let message = harness.sends_one();
+    harness.respond(message, Outcome::Gone("410".into()));
+    assert!(matches!(harness.next(), Some(Command::Pause { target: 0, .. })));
+    assert_eq!(harness.settles().len(), 3, "all leases are released");
+    assert!(harness.next().is_none() && !harness.scheduler.keeps_up(0));
+    harness.handle(Input::Scanned { found: Some((vec![], vec![])) });
+    assert!(matches!(harness.next(), Some(Command::Lease { .. })), "the target was resumed");
 }
 
 #[test]
-fn no_more_messages_a_second_are_sent_than_allowed() {
-    let mut world =
-        World::new(vec![Settings { per_second: Some(10), max_requests: 100, ..settings() }]);
-    world.commit(0, &(0..50).collect::<Vec<u32>>());
+fn the_rate_limit_is_enforced() {
+    let mut harness =
+        Harness::new(vec![Settings { per_second: Some(10), max_requests: 100, ..settings() }]);
+    harness.commit(0, &(0..50).collect::<Vec<u32>>());
     let mut sent = 0;
     for _ in 0..1_000 {
-        world.now += Duration::from_millis(2);
-        while let Some(action) = world.next() {
-            match action {
-                Do::Send { messages, .. } => sent += messages.len(),
-                Do::Look { .. } => world.handle(Input::Looked { found: Some((vec![], vec![])) }),
+        harness.now += Duration::from_millis(2);
+        while let Some(command) = harness.next() {
+            match command {
+                Command::Send { messages, .. } => sent += messages.len(),
+                Command::Scan { .. } => {
+                    harness.handle(Input::Scanned { found: Some((vec![], vec![])) });
+                }
                 other => panic!("{other:?}"),
             }
         }
@@ -276,209 +295,207 @@ fn no_more_messages_a_second_are_sent_than_allowed() {
 }
 
 #[test]
-fn a_drain_lets_others_have_what_waits() {
-    let mut world = World::new(vec![settings()]);
-    world.commit(0, &[1, 2, 3]);
-    let (one, two) = (world.sends_one(), world.sends_one());
-    world.handle(Input::Drain);
-    assert_eq!(world.settles(), [(3, Fate::Later(Duration::ZERO, None))]);
-    assert!(!world.mind.is_idle());
-    world.answer(one, Outcome::Sent);
-    world.answer(two, Outcome::Sent);
-    assert_eq!(world.settles().len(), 2);
-    assert!(world.mind.is_idle() && world.next().is_none());
+fn draining_releases_waiting_messages() {
+    let mut harness = Harness::new(vec![settings()]);
+    harness.commit(0, &[1, 2, 3]);
+    let (one, two) = (harness.sends_one(), harness.sends_one());
+    harness.handle(Input::Drain);
+    assert_eq!(harness.settles(), [(3, Disposition::Retry(Duration::ZERO, None))]);
+    assert!(!harness.scheduler.is_idle());
+    harness.respond(one, Outcome::Sent);
+    harness.respond(two, Outcome::Sent);
+    assert_eq!(harness.settles().len(), 2);
+    assert!(harness.scheduler.is_idle() && harness.next().is_none());
 }
 
 #[test]
 fn rows_that_could_not_be_written_are_written_later() {
-    let mut world = World::new(vec![settings()]);
-    world.commit(0, &[1]);
-    let message = world.sends_one();
-    world.answer(message, Outcome::Sent);
-    let Some(Do::Settle { messages, .. }) = world.next() else { panic!() };
-    world.handle(Input::Settled { messages, worked: false });
-    assert!(world.next().is_none(), "the database has a pause");
-    world.now += DATABASE_PAUSE;
-    assert_eq!(world.settles(), [(1, Fate::Sent)]);
+    let mut harness = Harness::new(vec![settings()]);
+    harness.commit(0, &[1]);
+    let message = harness.sends_one();
+    harness.respond(message, Outcome::Sent);
+    let Some(Command::Settle { messages, .. }) = harness.next() else { panic!() };
+    harness.handle(Input::Settled { messages, succeeded: false });
+    assert!(harness.next().is_none(), "no query until the retry delay has passed");
+    harness.now += DATABASE_RETRY_DELAY;
+    assert_eq!(harness.settles(), [(1, Disposition::Sent)]);
 }
 
 #[test]
-fn a_paused_target_keeps_no_room() {
-    let mut world = World::new(vec![settings()]);
-    world.handle(Input::Looked { found: Some((vec![], vec![0])) });
-    world.commit(0, &[1, 2, 3]);
-    world.now += LEASE;
-    assert_eq!(world.settles().len(), 3, "they are given back");
-    while let Some(action) = world.next() {
-        assert!(
-            matches!(action, Do::Look { .. }),
-            "nothing is sent, and nothing taken: {action:?}"
-        );
+fn a_paused_target_releases_its_messages() {
+    let mut harness = Harness::new(vec![settings()]);
+    harness.handle(Input::Scanned { found: Some((vec![], vec![0])) });
+    harness.commit(0, &[1, 2, 3]);
+    harness.now += LEASE;
+    assert_eq!(harness.settles().len(), 3, "they are given back");
+    while let Some(command) = harness.next() {
+        assert!(matches!(command, Command::Scan { .. }), "expected only scans: {command:?}");
     }
-    assert!(world.mind.targets[0].waiting.is_empty());
+    assert!(harness.scheduler.targets[0].waiting.is_empty());
 }
 
 /// An hour of `Retry-After` may be a mistake.
 #[test]
-fn who_lets_a_target_go_on_ends_the_pause_that_it_asked_for() {
-    let mut world = World::new(vec![settings()]);
-    world.commit(0, &[1]);
-    let message = world.sends_one();
+fn resuming_a_target_cancels_retry_after() {
+    let mut harness = Harness::new(vec![settings()]);
+    harness.commit(0, &[1]);
+    let message = harness.sends_one();
     let wait = Duration::from_secs(3_600);
-    world.answer(message, Outcome::Later { reason: String::new(), wait, is_of_target: true });
-    world.settles();
-    world.commit(0, &[2]);
-    assert!(world.sends().is_none(), "it is left alone");
+    harness
+        .respond(message, Outcome::Transient { reason: String::new(), wait, is_target_wide: true });
+    harness.settles();
+    harness.commit(0, &[2]);
+    assert!(harness.sends().is_none(), "Retry-After is respected");
     for paused in [vec![0], vec![]] {
-        world.handle(Input::Looked { found: Some((vec![], paused)) });
+        harness.handle(Input::Scanned { found: Some((vec![], paused)) });
     }
-    assert_eq!(world.sends_one().body, 2);
+    assert_eq!(harness.sends_one().body, 2);
 }
 
-/// What began before the first failure was known says nothing new.
 #[test]
 fn requests_that_fail_together_are_one_failure() {
-    let mut world = World::new(vec![Settings { max_requests: 9, ..settings() }]);
-    world.commit(0, &(0..9).collect::<Vec<u32>>());
-    let sent: Vec<_> = (0..9).map(|_| world.sends_one()).collect();
-    for (number, message) in sent.into_iter().enumerate() {
-        world.answer(message, if number < 8 { trouble() } else { Outcome::Sent });
+    let mut harness = Harness::new(vec![Settings { max_requests: 9, ..settings() }]);
+    harness.commit(0, &(0..9).collect::<Vec<u32>>());
+    let sent: Vec<_> = (0..9).map(|_| harness.sends_one()).collect();
+    for (index, message) in sent.into_iter().enumerate() {
+        harness.respond(message, if index < 8 { target_failure() } else { Outcome::Sent });
     }
-    world.settles();
-    world.commit(0, &[99]);
-    world.now += TARGET_PAUSES.0;
-    assert_eq!(world.sends_one().body, 99);
+    harness.settles();
+    harness.commit(0, &[99]);
+    harness.now += TARGET_BACKOFF.initial;
+    assert_eq!(harness.sends_one().body, 99);
 }
 
-/// They could not be sent within their lease, and would be taken again and again.
 #[test]
-fn of_a_key_only_so_many_messages_wait_here() {
-    let mut world = World::new(vec![settings()]);
-    let behind = |id: i64| (id > 1).then(|| id - 1);
-    let last = MAX_BEHIND as i64 + 10;
-    let messages = (1..=last).map(|id| world.ordered(id, "a", behind(id))).collect();
-    world.handle(Input::Taken { target: 0, taken: taken(messages, true) });
-    assert_eq!(world.sends_one().body, 1);
-    let given_back: Vec<u32> = world.settles().into_iter().map(|(body, _)| body).collect();
-    assert_eq!(given_back, (MAX_BEHIND as u32 + 2..=last as u32).collect::<Vec<_>>());
+fn the_queue_per_ordering_key_is_bounded() {
+    let mut harness = Harness::new(vec![settings()]);
+    let predecessor = |id: i64| (id > 1).then(|| id - 1);
+    let last = MAX_FOLLOWERS as i64 + 10;
+    let messages = (1..=last).map(|id| harness.ordered(id, "a", predecessor(id))).collect();
+    harness.handle(Input::Leased { target: 0, leased: leased(messages, true) });
+    assert_eq!(harness.sends_one().body, 1);
+    let given_back: Vec<u32> = harness.settles().into_iter().map(|(body, _)| body).collect();
+    assert_eq!(given_back, (MAX_FOLLOWERS as u32 + 2..=last as u32).collect::<Vec<_>>());
 }
 
-/// A slow database would otherwise be asked for nothing else: what is ordered, or has failed before, comes from the table alone.
+/// Ordered and retried messages come only from the table, so leasing must continue even when the
+/// database is slow.
 #[test]
-fn settling_leaves_the_table_a_turn() {
-    let mut world = World::new(vec![settings(), settings()]);
-    let mut takes = 0;
+fn settling_does_not_starve_leasing() {
+    let mut harness = Harness::new(vec![settings(), settings()]);
+    let mut leases = 0;
     for body in 0..10 {
-        world.handle(Input::Written { target: 0 });
-        world.commit(1, &[body]);
-        let (target, messages) = world.sends().unwrap();
+        harness.handle(Input::Written { target: 0 });
+        harness.commit(1, &[body]);
+        let (target, messages) = harness.sends().unwrap();
         let messages = messages.into_iter().map(|message| (message, Outcome::Sent)).collect();
-        world.handle(Input::Tried { target, messages });
-        // As long as it takes, the next one is due when it ends.
-        world.now += SETTLE_INTERVAL;
-        match world.next() {
-            Some(Do::Settle { messages, .. }) => {
-                world.handle(Input::Settled { messages, worked: true });
+        harness.handle(Input::Attempted { target, messages });
+        // Each write takes so long that the next settle is already due.
+        harness.now += SETTLE_INTERVAL;
+        match harness.next() {
+            Some(Command::Settle { messages, .. }) => {
+                harness.handle(Input::Settled { messages, succeeded: true });
             }
-            Some(Do::Take { target, .. }) => {
-                takes += 1;
-                world.handle(Input::Taken { target, taken: taken(vec![], false) });
+            Some(Command::Lease { target, .. }) => {
+                leases += 1;
+                harness.handle(Input::Leased { target, leased: leased(vec![], false) });
             }
             other => panic!("{other:?}"),
         }
     }
-    assert_eq!(takes, 5);
+    assert_eq!(leases, 5);
 }
 
-/// While more comes than it takes, new messages go by the table, where the oldest is first.
 #[test]
-fn a_target_with_too_much_gets_the_oldest_first() {
-    let mut world = World::new(vec![Settings { per_second: Some(10), ..settings() }]);
-    world.handle(Input::Written { target: 0 });
+fn a_backlogged_target_gets_the_oldest_messages_first() {
+    let mut harness = Harness::new(vec![Settings { per_second: Some(10), ..settings() }]);
+    harness.handle(Input::Written { target: 0 });
     let (mut old, mut new, mut given_back) = (0, 0, 0);
     for _ in 0..1_200 {
-        world.now += Duration::from_millis(50);
-        match world.mind.keeps_up(0) {
-            true => world.commit(0, &[1, 1, 1]),
-            false => world.handle(Input::Written { target: 0 }),
+        harness.now += Duration::from_millis(50);
+        if harness.scheduler.keeps_up(0) {
+            harness.commit(0, &[1, 1, 1]);
+        } else {
+            harness.handle(Input::Written { target: 0 });
         }
-        while let Some(action) = world.next() {
-            match action {
-                Do::Look { .. } => world.handle(Input::Looked { found: Some((vec![0], vec![])) }),
-                Do::Take { count, .. } => {
-                    let messages = (0..count).map(|_| world.message(0)).collect();
-                    world.handle(Input::Taken { target: 0, taken: taken(messages, true) });
+        while let Some(command) = harness.next() {
+            match command {
+                Command::Scan { .. } => {
+                    harness.handle(Input::Scanned { found: Some((vec![0], vec![])) });
                 }
-                Do::Settle { messages, .. } => {
-                    let of_table = messages.iter().filter(|(_, message, fate)| {
-                        message.body == 0 && matches!(fate, Fate::Later(..))
+                Command::Lease { count, .. } => {
+                    let messages = (0..count).map(|_| harness.message(0)).collect();
+                    harness.handle(Input::Leased { target: 0, leased: leased(messages, true) });
+                }
+                Command::Settle { messages, .. } => {
+                    let from_table = messages.iter().filter(|(_, message, disposition)| {
+                        message.body == 0 && matches!(disposition, Disposition::Retry(..))
                     });
-                    given_back += of_table.count();
-                    world.handle(Input::Settled { messages, worked: true });
+                    given_back += from_table.count();
+                    harness.handle(Input::Settled { messages, succeeded: true });
                 }
-                Do::Send { messages, .. } => {
+                Command::Send { messages, .. } => {
                     for message in messages {
                         *(if message.body == 0 { &mut old } else { &mut new }) += 1;
-                        world.answer(message, Outcome::Sent);
+                        harness.respond(message, Outcome::Sent);
                     }
                 }
                 other => panic!("{other:?}"),
             }
         }
     }
-    assert!(old + new > 590 && new < 70, "{old} of the table, {new} new ones");
-    assert_eq!(given_back, 0, "no more are taken than are sent");
+    assert!(old + new > 590 && new < 70, "{old} from the table, {new} new");
+    assert_eq!(given_back, 0, "every leased message is sent");
 }
 
 #[test]
-fn new_messages_come_directly_again_when_the_table_has_no_more() {
-    let mut world = World::new(vec![settings()]);
-    assert!(world.mind.keeps_up(0));
-    world.commit(0, &[1, 2, 3]);
-    let (one, _) = (world.sends_one(), world.sends_one());
-    world.now += LEASE - settings().timeout - SPARE_TIME + Duration::from_millis(1);
-    assert!(matches!(world.next(), Some(Do::Look { .. })));
-    world.handle(Input::Looked { found: Some((vec![], vec![])) });
-    assert!(!world.mind.keeps_up(0), "the third waits for too long");
-    world.answer(one, Outcome::Sent);
-    world.handle(Input::Written { target: 0 });
-    assert_eq!(world.sends_one().body, 3);
-    assert_eq!(world.settles(), [(1, Fate::Sent)]);
-    assert!(matches!(world.next(), Some(Do::Take { .. })));
-    world.handle(Input::Taken { target: 0, taken: taken(vec![], true) });
-    assert!(!world.mind.keeps_up(0));
-    world.handle(Input::Taken { target: 0, taken: taken(vec![], false) });
-    assert!(world.mind.keeps_up(0));
+fn direct_sending_resumes_when_the_backlog_is_cleared() {
+    let mut harness = Harness::new(vec![settings()]);
+    assert!(harness.scheduler.keeps_up(0));
+    harness.commit(0, &[1, 2, 3]);
+    let (one, _) = (harness.sends_one(), harness.sends_one());
+    harness.now += LEASE - settings().timeout - LEASE_MARGIN + Duration::from_millis(1);
+    assert!(matches!(harness.next(), Some(Command::Scan { .. })));
+    harness.handle(Input::Scanned { found: Some((vec![], vec![])) });
+    assert!(!harness.scheduler.keeps_up(0), "the third message has waited too long");
+    harness.respond(one, Outcome::Sent);
+    harness.handle(Input::Written { target: 0 });
+    assert_eq!(harness.sends_one().body, 3);
+    assert_eq!(harness.settles(), [(1, Disposition::Sent)]);
+    assert!(matches!(harness.next(), Some(Command::Lease { .. })));
+    harness.handle(Input::Leased { target: 0, leased: leased(vec![], true) });
+    assert!(!harness.scheduler.keeps_up(0));
+    harness.handle(Input::Leased { target: 0, leased: leased(vec![], false) });
+    assert!(harness.scheduler.keeps_up(0));
 }
 
-/// One of those that were under way together may be answered after the one by which the target asked for a pause.
+/// A concurrent request may succeed after another one has received `Retry-After`.
 #[test]
-fn what_began_before_a_pause_does_not_end_it() {
-    let mut world = World::new(vec![settings()]);
-    world.commit(0, &[1, 2]);
-    let (one, two) = (world.sends_one(), world.sends_one());
+fn an_earlier_request_does_not_close_the_breaker() {
+    let mut harness = Harness::new(vec![settings()]);
+    harness.commit(0, &[1, 2]);
+    let (one, two) = (harness.sends_one(), harness.sends_one());
     let wait = Duration::from_secs(3_600);
-    world.answer(one, Outcome::Later { reason: String::new(), wait, is_of_target: true });
-    world.answer(two, Outcome::Sent);
-    assert!(world.mind.is_in_trouble(0));
-    world.settles();
-    world.handle(Input::Written { target: 0 });
-    assert!(world.next().is_none(), "nothing is taken that cannot be sent");
+    harness.respond(one, Outcome::Transient { reason: String::new(), wait, is_target_wide: true });
+    harness.respond(two, Outcome::Sent);
+    assert!(harness.scheduler.is_suspended(0));
+    harness.settles();
+    harness.handle(Input::Written { target: 0 });
+    assert!(harness.next().is_none(), "nothing is leased for a suspended target");
 }
 
-/// Until there is room again, which a message that leaves makes.
 #[test]
-fn nothing_is_taken_while_there_is_no_memory_for_it() {
-    let mut world = World::new(vec![settings()]);
-    world.commit(0, &[1]);
-    let message = world.sends_one();
-    world.handle(Input::Written { target: 0 });
-    assert!(matches!(world.next(), Some(Do::Take { .. })));
-    let taken = Some(Taken { messages: vec![], has_more: true, is_full: true });
-    world.handle(Input::Taken { target: 0, taken });
-    assert!(world.next().is_none());
-    world.answer(message, Outcome::Sent);
-    world.now += SETTLE_INTERVAL;
-    assert_eq!(world.settles(), [(1, Fate::Sent)]);
-    assert!(matches!(world.next(), Some(Do::Take { .. })));
+fn leasing_waits_for_free_memory() {
+    let mut harness = Harness::new(vec![settings()]);
+    harness.commit(0, &[1]);
+    let message = harness.sends_one();
+    harness.handle(Input::Written { target: 0 });
+    assert!(matches!(harness.next(), Some(Command::Lease { .. })));
+    let leased = Some(Leased { messages: vec![], has_more: true, is_full: true });
+    harness.handle(Input::Leased { target: 0, leased });
+    assert!(harness.next().is_none());
+    harness.respond(message, Outcome::Sent);
+    harness.now += SETTLE_INTERVAL;
+    assert_eq!(harness.settles(), [(1, Disposition::Sent)]);
+    assert!(matches!(harness.next(), Some(Command::Lease { .. })));
 }

@@ -1,4 +1,4 @@
-//! Takes messages to their target, and says what became of them.
+//! Sends messages to a CMQ queue, a CMQ topic or an HTTP endpoint.
 
 use std::time::{Duration, Instant};
 
@@ -8,21 +8,16 @@ use super::target::{Place, Target};
 use crate::cmq::{Client, CmqError, CredentialProvider, Endpoint, ErrorClass, MAX_BATCH_MESSAGES};
 use crate::support::http::{Connections, with_causes};
 
-/// The way to one target.
+/// The client for one target.
 pub enum Transport {
-    /// A CMQ queue, by its name.
     Queue(Client, String),
-    /// A CMQ topic, by its name.
     Topic(Client, String),
-    /// An HTTP URL.
     Http(Connections, Box<HttpPlace>),
 }
 
 impl Transport {
-    /// The way to `target`. CMQ's credentials are those of the queues.
-    ///
-    /// # Errors
-    /// The TLS library could not be initialised.
+    /// CMQ targets use the same credentials as the source queues. Fails if TLS cannot be
+    /// initialized.
     pub fn new(target: &Target, credentials: &CredentialProvider) -> Result<Self, CmqError> {
         let client = |endpoint: &Endpoint| {
             let client = Client::new(endpoint.clone(), credentials.clone())?;
@@ -43,7 +38,7 @@ impl Transport {
         })
     }
 
-    /// Messages that one request can have.
+    /// The maximum number of messages per request.
     pub fn max_batch(&self) -> usize {
         match self {
             Self::Queue(..) | Self::Topic(..) => MAX_BATCH_MESSAGES,
@@ -51,17 +46,17 @@ impl Transport {
         }
     }
 
-    /// Sends messages, [`Self::max_batch`] at most; the outcomes are in their order.
+    /// Sends up to [`Self::max_batch`] messages, and returns their outcomes in order.
     pub async fn send(&self, messages: &[&Outgoing]) -> Vec<Outcome> {
         match self {
             Self::Queue(client, name) => {
                 let send = async |bodies: &[&str]| client.batch_send_message(name, bodies, 0).await;
-                in_parts(messages, client.timeout(), send).await
+                send_in_parts(messages, client.timeout(), send).await
             }
             Self::Topic(client, name) => {
                 let publish =
                     async |bodies: &[&str]| client.batch_publish_message(name, bodies).await;
-                in_parts(messages, client.timeout(), publish).await
+                send_in_parts(messages, client.timeout(), publish).await
             }
             Self::Http(connections, place) => {
                 let client = connections.client();
@@ -74,10 +69,9 @@ impl Transport {
         }
     }
 
-    /// Finds out whether the target is there, without sending anything. An HTTP server tells only that it answers.
-    ///
-    /// # Errors
-    /// It cannot be reached; the text says why.
+    /// Checks that the target exists, without sending a message. For an HTTP target, checks only
+    /// that the server responds.
+    // RENAME reach probe
     pub async fn reach(&self) -> Result<(), String> {
         match self {
             Self::Queue(client, name) => {
@@ -91,24 +85,25 @@ impl Transport {
     }
 }
 
-/// A queue refuses a batch as a whole, for one message or for the bytes of all: then it goes in halves. All of them have the time
-/// of one request: after it others may take these messages, and what became of them would not count.
-async fn in_parts<T>(
+/// Sends a batch, and halves it whenever CMQ rejects it for an invalid message or its total size.
+/// All parts share one timeout, because other instances may lease the messages after that.
+async fn send_in_parts<T>(
     messages: &[&Outgoing],
     timeout: Duration,
     send: impl AsyncFn(&[&str]) -> Result<T, CmqError>,
 ) -> Vec<Outcome> {
     let bodies: Vec<String> = messages.iter().map(|message| message.as_event()).collect();
     let (mut outcomes, mut size) = (Vec::with_capacity(messages.len()), messages.len());
-    let begin = Instant::now();
+    let started = Instant::now();
     while outcomes.len() < bodies.len() {
         let end = bodies.len().min(outcomes.len() + size);
         let part: Vec<&str> = bodies[outcomes.len()..end].iter().map(String::as_str).collect();
-        let left = timeout.saturating_sub(begin.elapsed());
-        let Ok(sent) = tokio::time::timeout(left, send(&part)).await else {
-            let reason = format!("there was no answer within {timeout:?}");
-            let later = Outcome::Later { reason, wait: Duration::ZERO, is_of_target: true };
-            outcomes.resize(bodies.len(), later);
+        let remaining = timeout.saturating_sub(started.elapsed());
+        let Ok(sent) = tokio::time::timeout(remaining, send(&part)).await else {
+            let reason = format!("no response within {timeout:?}");
+            let timed_out =
+                Outcome::Transient { reason, wait: Duration::ZERO, is_target_wide: true };
+            outcomes.resize(bodies.len(), timed_out);
             break;
         };
         match sent {
@@ -116,26 +111,27 @@ async fn in_parts<T>(
                 outcomes.extend(part.iter().map(|_| Outcome::Sent));
                 size *= 2;
             }
-            Err(error) if is_of_message(&error) && part.len() > 1 => size = part.len() / 2,
-            Err(error) if is_of_message(&error) => {
+            Err(error) if is_message_error(&error) && part.len() > 1 => size = part.len() / 2,
+            Err(error) if is_message_error(&error) => {
                 outcomes.push(outcome(&error));
                 size = bodies.len();
             }
-            // The others would wait for it as long, and their leases end.
+            // The remaining parts would fail too, and their leases could expire in the meantime.
             Err(error) => outcomes.resize(bodies.len(), outcome(&error)),
         }
     }
     outcomes
 }
 
-fn is_of_message(error: &CmqError) -> bool {
+fn is_message_error(error: &CmqError) -> bool {
     matches!(error.class(), ErrorClass::TooLarge | ErrorClass::Permanent)
 }
 
 fn outcome(error: &CmqError) -> Outcome {
     let reason = error.to_string();
-    match is_of_message(error) {
-        true => Outcome::Never(reason),
-        false => Outcome::Later { reason, wait: error.class().min_pause(), is_of_target: true },
+    if is_message_error(error) {
+        Outcome::Permanent(reason)
+    } else {
+        Outcome::Transient { reason, wait: error.class().min_pause(), is_target_wide: true }
     }
 }

@@ -1,75 +1,85 @@
-//! An event that was applied by a wrong statement is applied again, with a claim of its own beside the first.
+//! Reapplies an event, for example after its applier was fixed. Each reapplication has its own
+//! claim, and the original claim stays.
 
-use super::{Operations, TIME_LIMIT, state, unsent};
+use super::operations::{APPLY_TIMEOUT, Operations};
+use super::record::state;
+use super::unsent::unsent;
 use crate::event::{Digest, Event, Payload};
 use crate::executor::{self, Candidate, apply_batch};
-use crate::outcome::HoldReason;
-use crate::outcome::Verdict;
+use crate::outcome::{HoldReason, Verdict};
 use crate::store::{Operator, inspect};
 
-/// What came of it.
 #[derive(Debug, Clone, PartialEq, Eq)]
+// RENAME Again ReapplyOutcome
 pub enum Again {
-    /// It is committed.
     Applied,
-    /// It was applied again before, for the same reason.
+    /// The event was already reapplied with the same note.
+    // RENAME DoneBefore AlreadyReapplied
     DoneBefore,
-    /// It was not, for this reason.
+    /// Nothing was changed.
     Refused(String),
-    /// The connection ended before the answer came: whether it was applied is not known. Doing the same again tells, and applies
-    /// nothing twice.
+    /// The connection was lost, so the commit may or may not have happened. Repeating the request
+    /// is safe and reveals the result.
+    // RENAME Unknown ConnectionLost
     Unknown(String),
-    /// Its applier ended the transaction by itself. Whether it took effect is not known, and doing the same again would not tell.
+    /// The applier ended the transaction. Repeating the request cannot reveal whether the event
+    /// took effect.
+    // RENAME Unclear InDoubt
     Unclear(String),
 }
 
 impl Operations {
-    /// Applies an event again that was applied before, once for each reason that a person gives. With `payload`, or with its
-    /// own, if that was kept; one that differs from what was applied only if it `may_differ`, for it could be another event's. What
-    /// it sends to others has the keys that it had, so that nobody takes it for something new. `seen` is how often it had been
-    /// applied again when he looked, if he did: two people may have the same wrong event before them. Blocks.
+    /// Reapplies an event, at most once per audit note. Blocks. Fails if the database is
+    /// unavailable.
     ///
-    /// # Errors
-    /// The database cannot be used; nothing has changed.
+    /// `payload` defaults to the stored payload. A different one requires `may_differ`, because it
+    /// could belong to another event. Outbox messages keep their idempotency keys. `seen_count` is
+    /// the number of reapplications that the operator saw; it keeps two operators from repeating
+    /// each other's fix.
+    // RENAME apply_again reapply
     pub fn apply_again(
         &self,
         event_id: &str,
         payload: Option<Payload>,
         may_differ: bool,
-        person: Operator<'_>,
-        seen: Option<usize>,
+        operator: Operator<'_>,
+        seen_count: Option<usize>,
     ) -> Result<Again, String> {
         let Self { consumer, store, targets, .. } = self;
         let refuse = |reason: &str| Ok(Again::Refused(reason.to_owned()));
-        // One reason, however it was typed.
-        let person = Operator { note: person.note.trim(), ..person };
-        if person.note.is_empty() {
-            return refuse("say why: the event is applied once for each reason");
+        // The note is part of the claim key, so surrounding whitespace must not count.
+        let operator = Operator { note: operator.note.trim(), ..operator };
+        if operator.note.is_empty() {
+            return refuse("a note is required: an event is reapplied once per note");
         }
-        let look = |tx: &mut _| {
+        let read = |tx: &mut _| {
             Ok((inspect(tx, consumer, event_id)?, unsent(tx, consumer, event_id, targets)?))
         };
-        let (record, unsent) = store.read_here(look).map_err(|error| error.to_string())?;
+        let (record, unsent) = store.read_here(read).map_err(|error| error.to_string())?;
         if state(&record) == "unclear" {
             return refuse(
-                "it is not known whether it took effect: look, and then `held retry --not-applied` or `held discard`",
+                "the event is in doubt; check whether it took effect, then run `hapax held retry \
+                 --not-applied` or `hapax held discard`",
             );
         }
         let Some(claim) = record.claim else {
             return refuse(
-                "it was not applied before, as far as is known; if it is held, try that message again",
+                "there is no record that the event was applied; if it is held, use `hapax held \
+                 retry`",
             );
         };
         if !unsent.is_empty() {
-            return refuse(executor::WAITS_TO_BE_SENT);
+            return refuse(executor::HAS_UNSENT_MESSAGES);
         }
         let Some(executor) = self.executors.get(&claim.event_type) else {
-            return refuse("no applier for its type is declared here");
+            return refuse("the event's type has no applier; add one to the configuration");
         };
         let is_given = payload.is_some();
-        let kept = claim.payload.as_deref().and_then(|kept| Payload::new(kept).ok());
-        let Some(payload) = payload.or(kept) else {
-            return refuse("its payload was not kept (payloads.keep); give it");
+        let stored = claim.payload.as_deref().and_then(|stored| Payload::new(stored).ok());
+        let Some(payload) = payload.or(stored) else {
+            return refuse(
+                "the event's payload was not stored (see payloads.keep); supply the payload",
+            );
         };
         let digest = match Digest::of(&claim.event_type, &payload.json()) {
             Ok(digest) => digest,
@@ -99,8 +109,9 @@ impl Operations {
             traceparent: None,
             time_zone,
         };
-        // Applied was what a person had written, and the claim has what came.
-        let corrected = record.decisions.iter().find_map(|made| made.payload.as_deref());
+        // After a correction, the claim has the digest of the received payload, not of the applied
+        // one.
+        let corrected = record.decisions.iter().find_map(|entry| entry.payload.as_deref());
         let is_same = match corrected {
             Some(corrected) => executor::has_payload(&event, corrected),
             None => envelopes.iter().any(|envelope| {
@@ -115,20 +126,22 @@ impl Operations {
         };
         if is_given && !may_differ && !is_same {
             return refuse(
-                "this is not the payload that was applied, but perhaps another event's; if it is meant to differ, say so: \
-                 `--differs`",
+                "this is not the payload that was applied and may belong to another event; pass \
+                 `--differs` if the difference is intended",
             );
         }
         let candidate = Candidate {
-            again: Some(executor::Again { person, seen }),
+            again: Some(executor::ReapplyRequest { operator, seen_count }),
             ..Candidate::new(&event, "", &claim.message_id)
         };
-        let (verdict, reason) = apply_batch(executor, &[candidate], TIME_LIMIT).remove(0);
+        let (verdict, reason) = apply_batch(executor, &[candidate], APPLY_TIMEOUT).remove(0);
         Ok(match verdict {
             Verdict::Applied => Again::Applied,
             Verdict::Duplicate => Again::DoneBefore,
             Verdict::Held(HoldReason::Conflict) => Again::Refused(
-                "it was applied again before for this reason, with another payload; give another reason".to_owned(),
+                "the event was already reapplied with this note and a different payload; use a \
+                 different note"
+                    .to_owned(),
             ),
             Verdict::Lost => Again::Unknown(reason),
             Verdict::Down => return Err(reason),

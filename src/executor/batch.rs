@@ -1,0 +1,104 @@
+//! Runs transactions until every event in a batch has an outcome.
+
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::atomic::Ordering;
+use std::time::{Duration, Instant};
+
+use super::batch_executor::BatchExecutor;
+use super::failure::{Reasoned, Rollback, database_failure};
+use super::input::{Candidate, KeyedCandidate};
+use super::transaction::Transaction;
+use crate::outcome::{HoldReason, Verdict};
+use crate::store::{Aborted, Frame, NotCommitted, TransactionError};
+use crate::support::failpoint::{FailPoint, reach};
+use crate::support::panic_text;
+
+/// Applies a batch in one transaction and returns an outcome for each event, in order. Blocks.
+///
+/// The transaction times out after `time_limit`. Events that cause a failure are removed, and the
+/// rest are retried without them. If a failure cannot be attributed to an event, it is reported as
+/// transient for the whole batch.
+pub fn apply_batch(
+    executor: &BatchExecutor,
+    batch: &[Candidate<'_>],
+    time_limit: Duration,
+) -> Vec<Reasoned> {
+    let deadline = Instant::now() + time_limit;
+    let mut verdicts: Vec<Option<Reasoned>> = vec![None; batch.len()];
+    loop {
+        let pending: Vec<usize> =
+            (0..batch.len()).filter(|index| verdicts[*index].is_none()).collect();
+        if pending.is_empty() {
+            return verdicts.into_iter().flatten().collect();
+        }
+        let candidates: Vec<Candidate<'_>> = pending.iter().map(|index| batch[*index]).collect();
+        let is_alone = candidates.len() == 1;
+        let outcomes: Vec<Option<Reasoned>> = match try_batch(executor, &candidates, time_limit) {
+            Ok(outcomes) => outcomes.into_iter().map(Some).collect(),
+            Err(Rollback::Events(failed)) => {
+                let rest = failed.outcome_for_rest(Instant::now() > deadline);
+                candidates
+                    .iter()
+                    .map(|candidate| failed.verdict(candidate).or_else(|| rest.clone()))
+                    .collect()
+            }
+            Err(Rollback::Batch((verdict, reason))) => {
+                let verdict = match verdict {
+                    // Another attempt could repeat the event's effect.
+                    Verdict::Doubtful if is_alone => Verdict::Held(HoldReason::Unclear),
+                    // Any event in the batch could have caused the failure.
+                    Verdict::Held(_) | Verdict::Failed if !is_alone => Verdict::Later,
+                    verdict => verdict,
+                };
+                vec![Some((verdict, reason)); candidates.len()]
+            }
+        };
+        pending.into_iter().zip(outcomes).for_each(|(index, verdict)| verdicts[index] = verdict);
+    }
+}
+
+/// Runs one transaction. A panic unwinds through the session guard, so the pool discards the
+/// connection.
+fn try_batch<'a>(
+    executor: &BatchExecutor,
+    batch: &[Candidate<'a>],
+    time_limit: Duration,
+) -> Result<Vec<Reasoned>, Rollback<'a>> {
+    let distinct = KeyedCandidate::first_per_id(&executor.consumer, batch);
+    let mut frame = Frame::new(time_limit);
+    frame.claims = distinct.iter().map(|keyed| keyed.key).collect();
+    frame.number = rand::random();
+    frame.expects_known = executor.saw_duplicates.load(Ordering::Relaxed);
+    let policy = executor.policy().map_err(|error| match error {
+        TransactionError::Store(error) => (Verdict::Down, error.to_string()),
+        TransactionError::Database(error) => database_failure(&error),
+    })?;
+    let transaction = Transaction { executor, policy };
+    let attempt = AssertUnwindSafe(|| {
+        executor
+            .store
+            .transact_framed(frame, |tx, frame| transaction.run(tx, frame, batch, &distinct))
+    });
+    let verdict = match catch_unwind(attempt) {
+        Ok(Ok(Ok(_))) if reach(FailPoint::AfterCommit) => {
+            (Verdict::Later, "a drill simulated a lost commit response".to_owned())
+        }
+        Ok(Ok(Ok((verdicts, outgoing)))) => {
+            executor.outbox.committed(outgoing);
+            return Ok(verdicts);
+        }
+        Ok(Ok(Err(Aborted::Refused(rollback)))) => return Err(rollback),
+        Ok(Ok(Err(Aborted::Database(error))))
+            if NotCommitted::RulesChanged.is_in(&error.error) && executor.reload_policy() =>
+        {
+            return try_batch(executor, batch, time_limit);
+        }
+        Ok(Ok(Err(Aborted::Database(error)))) => database_failure(&error),
+        Ok(Err(error)) => (Verdict::Down, error.to_string()),
+        Err(panic) => {
+            let reason = format!("the applier panicked: {}", panic_text(panic.as_ref()));
+            (Verdict::Later, reason)
+        }
+    };
+    Err(verdict.into())
+}

@@ -1,0 +1,79 @@
+//! The settings and cached state for applying one event type.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::AtomicBool;
+use std::sync::{Arc, Mutex, PoisonError};
+
+use crate::applier::{AnyApplier, Registry};
+use crate::config::Config;
+use crate::outbox::OutboxWriter;
+use crate::store::{RetentionPolicy, Store, TransactionError, agree_on_rules};
+
+/// Applies the events of one type.
+pub struct BatchExecutor {
+    pub event_type: String,
+    pub applier: Arc<dyn AnyApplier>,
+    pub consumer: String,
+    pub store: Store,
+    /// Whether to store payloads with their claims, so that an operator can compare a conflict.
+    pub keeps_payloads: bool,
+    /// Receives the messages that events emit.
+    pub outbox: OutboxWriter,
+    /// Whether the last batch found existing claims, which predicts that the next one will too.
+    pub(super) saw_duplicates: AtomicBool,
+    /// Cached copy. Each commit verifies that the policy is still current.
+    policy: Mutex<Option<RetentionPolicy>>,
+}
+
+impl BatchExecutor {
+    pub fn new(
+        consumer: &str,
+        event_type: &str,
+        applier: Arc<dyn AnyApplier>,
+        store: Store,
+    ) -> Self {
+        Self {
+            event_type: event_type.to_owned(),
+            applier,
+            consumer: consumer.to_owned(),
+            store,
+            keeps_payloads: false,
+            outbox: OutboxWriter::to_table(&[]),
+            saw_duplicates: AtomicBool::new(false),
+            policy: Mutex::new(None),
+        }
+    }
+
+    /// Returns the cached policy, or loads it in a separate transaction while other callers wait.
+    pub(super) fn policy(&self) -> Result<RetentionPolicy, TransactionError> {
+        let mut cached = self.policy.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(policy) = &*cached {
+            return Ok(policy.clone());
+        }
+        let policy = agree_on_rules(&self.store, &self.consumer, &self.event_type, None)?;
+        Ok(cached.insert(policy).clone())
+    }
+
+    /// Reloads the policy and returns whether it has changed.
+    pub(super) fn reload_policy(&self) -> bool {
+        let before = self.policy.lock().unwrap_or_else(PoisonError::into_inner).take();
+        self.policy().is_ok_and(|policy| Some(policy) != before)
+    }
+}
+
+/// Creates an executor for each registered event type.
+pub fn executors(
+    config: &Config,
+    store: &Store,
+    registry: &Registry,
+    outbox: &OutboxWriter,
+) -> BTreeMap<String, Arc<BatchExecutor>> {
+    let executor = |(event_type, applier): (&str, &Arc<_>)| {
+        let (applier, store) = (Arc::clone(applier), store.clone());
+        let mut executor = BatchExecutor::new(&config.consumer, event_type, applier, store);
+        executor.keeps_payloads = config.payloads.keep.iter().any(|kept| kept == event_type);
+        executor.outbox = outbox.clone();
+        (event_type.to_owned(), Arc::new(executor))
+    };
+    registry.iter().map(executor).collect()
+}

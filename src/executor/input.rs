@@ -1,0 +1,102 @@
+//! The executor's input: events, with any operator overrides.
+
+use std::collections::HashSet;
+
+use crate::applier::RawEvent;
+use crate::event::{Event, Payload};
+use crate::outbox::Emissions;
+use crate::store::{EventKey, HeldMessage, Operator};
+
+/// An event submitted to the executor.
+#[derive(Clone, Copy)]
+pub struct Candidate<'a> {
+    pub event: &'a Event,
+    pub queue: &'a str,
+    pub message_id: &'a str,
+    /// The raw message body, used to recognize a message that an operator has discarded.
+    pub body: &'a [u8],
+    /// Set if the event was read from `held_message`.
+    pub held: Option<Held<'a>>,
+    /// Whether an earlier transaction for this event ended before hapax could commit it. If so, the
+    /// event's claim does not prove that the event took effect.
+    // RENAME is_doubtful is_in_doubt
+    pub is_doubtful: bool,
+    /// Set if an operator is reapplying the event, which creates an additional claim.
+    // RENAME again reapply
+    pub again: Option<ReapplyRequest<'a>>,
+}
+
+impl<'a> Candidate<'a> {
+    /// A newly received event without operator overrides.
+    pub fn new(event: &'a Event, queue: &'a str, message_id: &'a str) -> Self {
+        let body = &[];
+        Self { event, queue, message_id, body, held: None, is_doubtful: false, again: None }
+    }
+
+    pub(super) fn key(&self, consumer: &str) -> EventKey {
+        match self.again {
+            None => EventKey::new(consumer, &self.event.id),
+            Some(ReapplyRequest { operator, .. }) => {
+                EventKey::again(consumer, &self.event.id, operator.note)
+            }
+        }
+    }
+
+    pub(super) fn raw_event<'b>(&self, emissions: &'b Emissions) -> RawEvent<'b>
+    where
+        'a: 'b,
+    {
+        let raw_event = RawEvent::new(self.event, self.queue, self.message_id, emissions);
+        match self.held.and_then(|held| held.correction) {
+            Some(correction) => raw_event.with(correction.payload),
+            None => raw_event,
+        }
+    }
+}
+
+/// An operator's request to reapply an event.
+#[derive(Clone, Copy)]
+pub struct ReapplyRequest<'a> {
+    /// The operator and their audit note.
+    pub operator: Operator<'a>,
+    /// The number of earlier reapplications that the operator saw. If set, the request fails when
+    /// the current number differs.
+    pub seen_count: Option<usize>,
+}
+
+/// The held message that an event was read from. The transaction that applies the event also
+/// deletes this row.
+#[derive(Clone, Copy)]
+// RENAME Held HeldSource
+pub struct Held<'a> {
+    pub message: &'a HeldMessage,
+    /// Whether an operator has confirmed that the event did not take effect.
+    pub was_not_applied: bool,
+    pub correction: Option<Correction<'a>>,
+}
+
+/// A payload that an operator supplies in place of the received one.
+#[derive(Clone, Copy)]
+pub struct Correction<'a> {
+    pub payload: &'a Payload,
+    // RENAME person operator
+    pub person: Operator<'a>,
+}
+
+/// A candidate and its claim key.
+pub(super) struct KeyedCandidate<'a> {
+    pub(super) key: EventKey,
+    pub(super) candidate: Candidate<'a>,
+}
+
+impl<'a> KeyedCandidate<'a> {
+    pub(super) fn first_per_id(consumer: &str, batch: &[Candidate<'a>]) -> Vec<Self> {
+        let mut seen = HashSet::with_capacity(batch.len());
+        let is_first = |candidate: &&Candidate<'a>| seen.insert(candidate.event.id.as_str());
+        let keyed = |candidate: &Candidate<'a>| Self {
+            key: candidate.key(consumer),
+            candidate: *candidate,
+        };
+        batch.iter().filter(is_first).map(keyed).collect()
+    }
+}

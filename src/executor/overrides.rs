@@ -1,0 +1,121 @@
+//! Handles held messages and operator decisions inside a batch's transaction.
+
+use super::batch_executor::BatchExecutor;
+use super::dedup::has_payload;
+use super::failure::{FailedEvents, Reasoned, Rollback, fail_batch};
+use super::input::{Candidate, Correction, Held, KeyedCandidate, ReapplyRequest};
+use crate::event::{Digest, Event};
+use crate::outcome::{HoldReason, Verdict};
+use crate::store::{
+    Abort, Action, DbConnection, Decision, Frame, HeldDecision, Locked, decide, decisions,
+    deeds_with, forget_claim, lock, lock_event_type, record_audit, release,
+};
+
+/// The error for reapplying an event that still has messages in the outbox.
+pub const HAS_UNSENT_MESSAGES: &str = "the event has unsent outbox messages; wait until they are \
+    sent, or discard them (see `hapax outbox list`)";
+
+/// Deletes the claims of in-doubt events that an operator has confirmed were not applied.
+pub(super) fn delete_in_doubt_claims<'a>(
+    tx: &mut DbConnection,
+    frame: &Frame,
+    distinct: &[KeyedCandidate<'a>],
+) -> Result<(), Abort<Rollback<'a>>> {
+    for KeyedCandidate { key, candidate, .. } in distinct {
+        let Some(Held { message, was_not_applied: true, .. }) = candidate.held else {
+            continue;
+        };
+        // Delete only an in-doubt claim, and only while the message is still held.
+        match lock(tx, &[message])?.reason(message) {
+            Some(reason) if reason == HoldReason::Unclear.as_str() => {
+                forget_claim(tx, key, message.last_held_at, frame)?;
+            }
+            Some(_) => {}
+            None => return Err(fail_batch((Verdict::Duplicate, String::new()))),
+        }
+    }
+    Ok(())
+}
+
+/// Writes the audit entry for a reapplication. Fails if another operator has reapplied the
+/// event in the meantime: with a different note, the claim would not prevent that.
+pub(super) fn record_reapply<'a>(
+    tx: &mut DbConnection,
+    executor: &BatchExecutor,
+    event: &Event,
+    ReapplyRequest { operator, seen_count }: ReapplyRequest<'_>,
+) -> Result<(), Abort<Rollback<'a>>> {
+    let BatchExecutor { consumer, event_type, .. } = executor;
+    lock_event_type(tx, consumer, event_type)?;
+    let before = deeds_with(tx, consumer, Action::AppliedAgain, &event.id)?.len();
+    if seen_count.is_some_and(|seen_count| seen_count != before) {
+        let reason = "the event was reapplied after you inspected it; inspect it again".to_owned();
+        return Err(fail_batch((Verdict::Later, reason)));
+    }
+    Ok(record_audit(tx, consumer, operator, Action::AppliedAgain, &event.id)?)
+}
+
+/// Locks the batch's held messages, and fails those whose hold reason changed after they were read:
+/// they may now be in doubt or have a correction pending.
+pub(super) fn lock_unchanged<'a>(
+    tx: &mut DbConnection,
+    batch: &[Candidate<'a>],
+) -> Result<Locked, Abort<Rollback<'a>>> {
+    let held = batch.iter().filter_map(|candidate| candidate.held);
+    let locked = lock(tx, &held.map(|held| held.message).collect::<Vec<_>>())?;
+    let has_changed = |held: Held<'_>| {
+        let reason = locked.reason(held.message);
+        held.correction.is_none() && reason.is_some_and(|reason| reason != held.message.reason)
+    };
+    let is_stale = |candidate: &&Candidate<'a>| candidate.held.is_some_and(has_changed);
+    let rejected = Verdict::Held(HoldReason::Rejected);
+    let verdict =
+        || (rejected, "the held message was changed by another operator or instance".to_owned());
+    let failed: Vec<_> =
+        batch.iter().filter(is_stale).map(|candidate| (candidate.event, verdict())).collect();
+    if failed.is_empty() {
+        Ok(locked)
+    } else {
+        Err(Abort::Refused(Rollback::Events(FailedEvents(failed))))
+    }
+}
+
+/// Deletes applied and duplicate events from `held_message`, and records corrections.
+pub(super) fn release_held(
+    tx: &mut DbConnection,
+    consumer: &str,
+    batch: &[Candidate<'_>],
+    verdicts: &[Reasoned],
+    locked: &Locked,
+) -> diesel::QueryResult<()> {
+    let mut settled = Vec::new();
+    for (candidate, (verdict, _)) in batch.iter().zip(verdicts) {
+        let Some(Held { message, correction, .. }) = candidate.held else { continue };
+        match (verdict, correction) {
+            (Verdict::Applied, Some(Correction { payload, person })) => {
+                let decision = Decision::Corrected(payload.as_str());
+                decide(tx, consumer, message, person, decision)?;
+            }
+            (Verdict::Applied | Verdict::Duplicate, _) => settled.push(message),
+            _ => {}
+        }
+    }
+    release(tx, consumer, &settled, locked)
+}
+
+/// Whether an operator has applied this payload as a correction, or discarded this exact body.
+pub(super) fn was_decided(
+    tx: &mut DbConnection,
+    consumer: &str,
+    Candidate { event, body, held, .. }: &Candidate<'_>,
+) -> diesel::QueryResult<bool> {
+    let body = held.map_or(*body, |held| &held.message.body);
+    let is_match = |record: HeldDecision| match record.payload.as_deref() {
+        Some(payload) => has_payload(event, payload),
+        None => {
+            record.decision == Decision::Dismissed.as_str()
+                && record.body_digest == Digest::of_bytes(body).0
+        }
+    };
+    Ok(decisions(tx, consumer, &event.id)?.into_iter().any(is_match))
+}
