@@ -1,4 +1,4 @@
-//! What a declared applier sends: `[[applier.emit]]`.
+//! Builds the outbox messages of `[[applier.emit]]`.
 
 use std::collections::BTreeMap;
 
@@ -7,38 +7,40 @@ use serde::Deserialize;
 use serde::de::IgnoredAny;
 use serde_json::Value as Template;
 
+use super::error::Error;
+use super::event::RawEvent;
 use super::input::DeclaredStep;
 use super::parameter::{Parameter, ParameterSpec};
 use super::prepared::{Part, Prepared};
 use super::time::Storage;
-use super::{Error, RawEvent};
 use crate::event::json::{Json, Node};
 use crate::event::{MAX_EVENT_TYPE_BYTES, check_key};
 use crate::sql::Statement;
 use crate::store::{DbConnection, Kind, Step};
 
-/// `[[applier.emit]]` as it is written.
+/// A message that is sent to a target after the event is committed.
 #[derive(Debug, Clone, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[cfg_attr(test, schemars(extend("not" = {"required": ["body", "sql"]})))]
 #[serde(deny_unknown_fields)]
 pub struct EmitSpec {
-    /// Where to, by the name of a `[[target]]`.
+    /// The name of a `[[target]]`.
     pub target: String,
-    /// The message's own type; the event's if not given.
+    /// The event type of the message. Defaults to that of the applied event.
     pub event_type: Option<String>,
-    /// What it says. A text `":name"` in it stands for the payload's member; the payload itself if not given.
+    /// A template in which each string `":name"` is replaced by that payload field. Defaults to the
+    /// whole payload.
     pub body: Option<Template>,
-    /// A query instead: each row is a message, and its column `body` the JSON.
+    /// A query to use instead of `body`. Each row is a message, with its JSON in the column `body`.
     pub sql: Option<String>,
-    /// Messages with the same key are sent one after the other.
+    /// Messages with the same key are sent one at a time, in order. Example: `":customer.id"`.
     pub ordering_key: Option<String>,
 }
 
-/// What is sent for each event.
 pub struct Emit {
-    /// By its name.
     pub target: String,
-    /// Its place among those of its applier to this target.
-    pub place: u16,
+    /// The index among the applier's entries for this target; part of the idempotency key.
+    pub position: u16,
     event_type: Option<String>,
     body: Body,
     ordering_key: Option<Piece>,
@@ -46,29 +48,26 @@ pub struct Emit {
 
 enum Body {
     Payload,
-    /// JSON text with gaps.
-    Filled(Vec<Piece>),
+    /// JSON text with placeholders.
+    Template(Vec<Piece>),
     /// One row is one message.
     Query(Box<Query>),
 }
 
 enum Piece {
     Text(String),
-    /// A parameter, after its name.
+    /// A parameter and its name.
     Value(String, Parameter),
 }
 
 struct Query {
     declared: DeclaredStep,
-    /// The query for what is sent of it, to be read by the database before there are events.
-    sent: Step,
+    /// Selects `body` from the query, so that `check` can verify that the column exists.
+    probe: Step,
 }
 
 impl Emit {
-    /// Parses a query by the rules of `database`.
-    ///
-    /// # Errors
-    /// The key below `emit[N]`, and what is wrong.
+    /// An error is the key below `emit[N]` and the reason.
     pub fn new(
         spec: EmitSpec,
         parameters: &BTreeMap<String, ParameterSpec>,
@@ -83,8 +82,8 @@ impl Emit {
             (None, None) => Body::Payload,
             (Some(template), None) => {
                 let mut pieces = vec![Piece::Text(String::new())];
-                fill(&template, &parameter, &mut pieces);
-                Body::Filled(pieces)
+                compile(&template, &parameter, &mut pieces);
+                Body::Template(pieces)
             }
             (None, Some(sql)) => {
                 let statement = Statement::parse(&sql, database.dialect)
@@ -92,21 +91,27 @@ impl Emit {
                 if !statement.returns_rows() || statement.is_of_batch() {
                     return Err((
                         "sql",
-                        "it must be a SELECT for one event, with a column body".into(),
+                        "expected a SELECT with a body column and no :batch".into(),
                     ));
                 }
                 let query = statement.sql(|name| format!(":{name}"));
                 let query = format!("SELECT body FROM ({query}\n) AS hapax");
-                let sent = Statement::parse(&query, database.dialect)
+                let probe = Statement::parse(&query, database.dialect)
                     .map_err(|error| ("sql", error.to_string()))?;
                 let step = |statement| Step { statement, rows: None, number: 1, repeats: false };
                 let declared = DeclaredStep::new(step(statement), None, parameters);
-                Body::Query(Box::new(Query { declared, sent: step(sent) }))
+                Body::Query(Box::new(Query { declared, probe: step(probe) }))
             }
-            (Some(_), Some(_)) => return Err(("body", "give body or sql, not both".into())),
+            (Some(_), Some(_)) => return Err(("body", "set body or sql, not both".into())),
         };
         let ordering_key = spec.ordering_key.map(|text| piece(&text, &parameter));
-        Ok(Self { target: spec.target, place: 0, event_type: spec.event_type, body, ordering_key })
+        Ok(Self {
+            target: spec.target,
+            position: 0,
+            event_type: spec.event_type,
+            body,
+            ordering_key,
+        })
     }
 
     pub fn query(&self) -> Option<&Statement> {
@@ -120,22 +125,18 @@ impl Emit {
         Ok(Prepared::new(tx, std::slice::from_ref(&query.declared))?.allowing_fractions())
     }
 
-    /// Lets the database read the query, and find the column that is sent.
-    ///
-    /// # Errors
-    /// What it says against it.
+    /// Has the database validate the query and its `body` column.
     pub fn check(&self, tx: &mut DbConnection) -> QueryResult<()> {
         match &self.body {
-            Body::Query(query) => tx.database().plan(std::slice::from_ref(&query.sent)).map(drop),
-            Body::Payload | Body::Filled(_) => Ok(()),
+            Body::Query(query) => tx.database().plan(std::slice::from_ref(&query.probe)).map(drop),
+            Body::Payload | Body::Template(_) => Ok(()),
         }
     }
 
-    /// What it takes from an event, by name.
     pub fn parameters(&self) -> Vec<(&String, &Parameter)> {
         let mut found: Vec<_> = match &self.body {
             Body::Payload => Vec::new(),
-            Body::Filled(pieces) => pieces.iter().filter_map(Piece::parameter).collect(),
+            Body::Template(pieces) => pieces.iter().filter_map(Piece::parameter).collect(),
             Body::Query(query) => {
                 query.declared.inputs.iter().map(|input| (&input.name, &input.parameter)).collect()
             }
@@ -144,10 +145,7 @@ impl Emit {
         found
     }
 
-    /// Lets the event send its messages. `prepared` is the query, if there is one.
-    ///
-    /// # Errors
-    /// The payload does not have what is to be sent, or the database refuses the query.
+    /// Adds the event's messages to the outbox. `prepared` is the result of [`Self::prepare`].
     pub fn run(
         &self,
         tx: &mut DbConnection,
@@ -156,11 +154,11 @@ impl Emit {
         prepared: &Prepared,
         storage: Storage,
     ) -> Result<(), Error> {
-        let key = self.ordering_key.as_ref().map(|piece| piece.plain(event, payload));
+        let key = self.ordering_key.as_ref().map(|piece| piece.key(event, payload));
         let ordering_key = key.transpose().map_err(Error::reject)?.flatten();
         let bodies = match &self.body {
             Body::Payload => vec![payload.text.to_owned()],
-            Body::Filled(pieces) => {
+            Body::Template(pieces) => {
                 let pieces = pieces.iter().map(|piece| piece.json(event, payload));
                 vec![pieces.collect::<Result<String, _>>().map_err(Error::reject)?]
             }
@@ -168,7 +166,7 @@ impl Emit {
         };
         let event_type = self.event_type.as_deref().unwrap_or(event.event_type);
         for body in bodies {
-            event.send((&self.target, self.place), event_type, ordering_key.clone(), body)?;
+            event.send((&self.target, self.position), event_type, ordering_key.clone(), body)?;
         }
         Ok(())
     }
@@ -191,20 +189,20 @@ impl Query {
             tx.database().bodies(&plan.steps[0].statement, &plan.targets[0], &values[0].values)?;
         if bodies.len() > 1 && !self.declared.step.statement.is_ordered() {
             return Err(Error::reject(format!(
-                "the query of a message gave {} rows and has no ORDER BY: their place is in their keys, and has to be the \
-                 same whenever the event comes",
+                "the emit query returned {} rows but has no ORDER BY; add one, because the row \
+                 order determines the idempotency keys",
                 bodies.len()
             )));
         }
         let is_json = |body: &String| serde_json::from_str::<IgnoredAny>(body).is_ok();
-        match bodies.iter().all(is_json) {
-            true => Ok(bodies),
-            false => Err(Error::reject("the column body of a message's query is NULL or no JSON")),
+        if !bodies.iter().all(is_json) {
+            return Err(Error::reject("the emit query returned a body that is NULL or not JSON"));
         }
+        Ok(bodies)
     }
 }
 
-/// `:name`; `::name` is a text that begins with a colon.
+/// Parses `:name`. A doubled colon escapes a literal one.
 fn parameter_name(text: &str) -> Option<&str> {
     text.strip_prefix(':').filter(|name| !name.is_empty() && !name.starts_with(':'))
 }
@@ -216,8 +214,8 @@ fn piece(text: &str, parameter: &impl Fn(&str) -> Parameter) -> Piece {
     }
 }
 
-/// Writes a template as JSON text with gaps. The last piece is always a text.
-fn fill(template: &Template, parameter: &impl Fn(&str) -> Parameter, pieces: &mut Vec<Piece>) {
+/// Appends a template to `pieces` as JSON text with placeholders.
+fn compile(template: &Template, parameter: &impl Fn(&str) -> Parameter, pieces: &mut Vec<Piece>) {
     let push = |text: &str, pieces: &mut Vec<Piece>| match pieces.last_mut() {
         Some(Piece::Text(last)) => last.push_str(text),
         _ => pieces.push(Piece::Text(text.to_owned())),
@@ -229,18 +227,18 @@ fn fill(template: &Template, parameter: &impl Fn(&str) -> Parameter, pieces: &mu
         },
         Template::Array(elements) => {
             push("[", pieces);
-            for (place, element) in elements.iter().enumerate() {
-                push(if place == 0 { "" } else { "," }, pieces);
-                fill(element, parameter, pieces);
+            for (index, element) in elements.iter().enumerate() {
+                push(if index == 0 { "" } else { "," }, pieces);
+                compile(element, parameter, pieces);
             }
             push("]", pieces);
         }
         Template::Object(members) => {
             push("{", pieces);
-            for (place, (name, member)) in members.iter().enumerate() {
+            for (index, (name, value)) in members.iter().enumerate() {
                 let name = Template::from(name.as_str());
-                push(&format!("{}{name}:", if place == 0 { "" } else { "," }), pieces);
-                fill(member, parameter, pieces);
+                push(&format!("{}{name}:", if index == 0 { "" } else { "," }), pieces);
+                compile(value, parameter, pieces);
             }
             push("}", pieces);
         }
@@ -258,7 +256,7 @@ impl Piece {
         }
     }
 
-    /// As it stands in JSON: a number of the payload stays the digits that the producer sent.
+    /// The value as JSON text. Numbers keep the exact digits that the producer sent.
     fn json(&self, event: &RawEvent<'_>, payload: &Json<'_>) -> Result<String, String> {
         let parameter = match self {
             Self::Text(text) => return Ok(text.clone()),
@@ -280,8 +278,8 @@ impl Piece {
         })
     }
 
-    /// As it stands in a key; `None` where it is null or missing, for that is nothing that messages have in common.
-    fn plain(&self, event: &RawEvent<'_>, payload: &Json<'_>) -> Result<Option<String>, String> {
+    /// The value as an ordering key. Null gives `None`, so unrelated messages do not share a key.
+    fn key(&self, event: &RawEvent<'_>, payload: &Json<'_>) -> Result<Option<String>, String> {
         if let Self::Value(_, Parameter::Payload { pointer, .. }) = self
             && let Some(Json { node: Node::String(text), .. }) = pointer.find(payload)
         {
@@ -296,10 +294,10 @@ impl Piece {
 mod tests {
     use super::*;
 
-    fn filled(template: &str) -> String {
+    fn compiled(template: &str) -> String {
         let mut pieces = vec![Piece::Text(String::new())];
         let parameter = |name: &str| Parameter::new(name, None);
-        fill(&serde_json::from_str(template).unwrap(), &parameter, &mut pieces);
+        compile(&serde_json::from_str(template).unwrap(), &parameter, &mut pieces);
         let text = |piece: &Piece| match piece {
             Piece::Text(text) => text.clone(),
             Piece::Value(_, parameter) => format!("<{parameter}>"),
@@ -308,7 +306,7 @@ mod tests {
     }
 
     #[test]
-    fn a_template_has_gaps_where_it_names_members() {
+    fn parameter_names_in_a_template_become_placeholders() {
         for (template, expected) in [
             (
                 r#"{"id":":id","n":[1,":a.b"]}"#,
@@ -318,7 +316,7 @@ mod tests {
             (r#"["::a",":","a:b"]"#, r#"[":a","","a:b"]"#),
             ("true", "true"),
         ] {
-            assert_eq!(filled(template), expected, "{template}");
+            assert_eq!(compiled(template), expected, "{template}");
         }
     }
 }

@@ -8,7 +8,6 @@ use crate::event::json::{Json, Node};
 use crate::sql::BATCH;
 use crate::store::Step;
 
-/// The most elements of a `for_each` array.
 const MAX_ITEMS: usize = 10_000;
 
 /// A statement with the source of each value.
@@ -91,9 +90,6 @@ impl DeclaredStep {
     }
 
     /// The elements to run the statement for, or `None` if it has no `for_each`.
-    ///
-    /// # Errors
-    /// The array is missing, is not an array, or is too long.
     pub fn items<'j, 'a>(
         &'j self,
         payload: &'j Json<'a>,
@@ -129,11 +125,16 @@ impl DeclaredStep {
             _ => None,
         };
         let mut items = items.ok_or_else(|| {
-            format!("{array} of the payload is {}; expected an array; point for_each at the array, or fix the event", json.kind())
+            format!(
+                "{array} of the payload is {}; expected an array; point for_each at the array, \
+                 or fix the event",
+                json.kind()
+            )
         })?;
         if items.len() > MAX_ITEMS {
             return Err(format!(
-                "{array} of the payload has {} elements; for_each takes at most {MAX_ITEMS}; split the event",
+                "{array} of the payload has {} elements; for_each takes at most {MAX_ITEMS}; \
+                 split the event",
                 items.len()
             ));
         }

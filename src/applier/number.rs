@@ -4,10 +4,10 @@ use super::rejection::{Rejection, Remedy};
 use crate::event::canonical_number;
 use crate::store::Value;
 
-/// Most digits of a number: well within what the databases hold, and small enough to be written out.
+/// Bounds the size of a number when its exponent is expanded into digits.
 const MAX_DIGITS: usize = 1_000;
 
-/// 10, 10.0 and 1e1 are one number, and so one value.
+/// Gives the same value for 10, 10.0 and 1e1.
 pub fn from_json(text: &str) -> Result<Value<'static>, Rejection> {
     if let Ok(number) = text.parse() {
         return Ok(Value::Integer(number));
@@ -30,10 +30,10 @@ pub fn from_json(text: &str) -> Result<Value<'static>, Rejection> {
         return Ok(plain.parse().map_or(Value::Decimal(plain), Value::Integer));
     }
     let (sign, digits) = digits.strip_prefix('-').map_or(("", digits), |rest| ("-", rest));
-    let behind = exponent.unsigned_abs() as usize;
-    let digits = format!("{digits:0>width$}", width = behind + 1);
-    let (before, behind) = digits.split_at(digits.len() - behind);
-    Ok(Value::Decimal(format!("{sign}{before}.{behind}")))
+    let scale = exponent.unsigned_abs() as usize;
+    let digits = format!("{digits:0>width$}", width = scale + 1);
+    let (whole, fraction) = digits.split_at(digits.len() - scale);
+    Ok(Value::Decimal(format!("{sign}{whole}.{fraction}")))
 }
 
 /// The number in a string. Padding is allowed, as in `" +0012.50"`; separators and units are not.

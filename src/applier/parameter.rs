@@ -4,37 +4,40 @@ use base64::prelude::{BASE64_STANDARD, Engine};
 use chrono::{DateTime, Utc};
 use serde::Deserialize;
 
+use super::event::RawEvent;
+use super::number;
 use super::rejection::{Rejection, Remedy};
-use super::{RawEvent, number};
 use crate::event::json::{Json, Node};
 use crate::event::{Pointer, TimeFormat};
 use crate::store::Value;
 
-/// What is said of a parameter whose name does not say enough.
+/// Settings for one `:name` parameter.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct ParameterSpec {
-    /// Place in the payload; the name's if not given: `:customer.id` is `/customer/id`.
+    /// A JSON Pointer into the payload. By default, `:customer.id` reads `/customer/id`.
     pub pointer: Option<Pointer>,
-    /// What it is, where its JSON does not say that.
+    /// The value's type. By default it is inferred from the JSON value and the column.
     #[serde(rename = "type")]
     pub kind: Option<Kind>,
     /// How an ambiguous time is read.
     pub time_format: Option<TimeFormat>,
-    /// Whether it may be missing or null; it is NULL then.
+    /// Whether a missing or null field is allowed and bound as NULL.
     #[serde(default)]
     pub optional: bool,
 }
 
-/// What a value is. Numbers may come as strings, for some producers' numbers are doubles.
+/// A declared type. Numbers may arrive as strings, which producers use to avoid rounding.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "lowercase")]
 pub enum Kind {
     /// A whole number.
     Integer,
-    /// A number.
+    /// An exact decimal number.
     Decimal,
-    /// A text.
+    /// A string.
     Text,
     /// A point in time.
     Timestamp,
@@ -47,7 +50,7 @@ pub enum Kind {
 }
 
 impl Kind {
-    /// A value of this kind, or a number.
+    /// A sample value; a number if the type is unknown.
     pub fn example(kind: Option<Self>) -> serde_json::Value {
         match kind {
             Some(Self::Text) => "text".into(),
@@ -72,38 +75,28 @@ impl Kind {
     }
 }
 
-/// Parameters that are the event's own, whatever its payload has.
+/// Parameters that refer to the event's metadata, even if the payload has such a field.
+// RENAME OF_THE_EVENT METADATA_PARAMETERS
 pub const OF_THE_EVENT: [&str; 4] = ["event_id", "event_type", "occurred_at", "message_id"];
 
 /// Where a parameter's value comes from.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Parameter {
-    /// The event's id.
     EventId,
-    /// The event's type.
     EventType,
-    /// The event's time.
     OccurredAt {
-        /// Whether it may have none; it is NULL then.
         optional: bool,
     },
-    /// The id of the message that brought it.
     MessageId,
-    /// The payload.
     Payload {
-        /// The place in it.
         pointer: Pointer,
-        /// What it is; if not given, what its JSON says.
         kind: Option<Kind>,
-        /// How it is read as a time.
         time_format: Option<TimeFormat>,
-        /// Whether there may be nothing.
         optional: bool,
     },
 }
 
 impl Parameter {
-    /// What `name` stands for, with what is said of it.
     pub fn new(name: &str, spec: Option<&ParameterSpec>) -> Self {
         match (name, spec) {
             ("event_id", None) => Self::EventId,
@@ -127,15 +120,13 @@ impl Parameter {
         Self::Payload { pointer, kind, time_format, optional }
     }
 
-    /// The event's time. A comparison with NULL finds no row, and the event would have no effect.
-    ///
-    /// # Errors
-    /// It has none, and it was not said that it may.
+    /// The event's time. A missing time is an error unless it is declared optional, because a
+    /// comparison with NULL matches no row and the event would silently have no effect.
     pub fn time<'a>(&self, event: &'a RawEvent<'_>) -> Result<Option<&'a DateTime<Utc>>, String> {
         match (&event.occurred_at, self) {
             (None, Self::OccurredAt { optional: false }) => Err(
-                "the event has no time; if it may have none, say so below [applier.parameters]: \
-                 occurred_at = { optional = true }"
+                "the event has no time; if that is valid, add occurred_at = { optional = true } \
+                 to [applier.parameters]"
                     .into(),
             ),
             (time, _) => Ok(time.as_ref()),
@@ -291,7 +282,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_what_it_should_be_is_refused() {
+    fn invalid_values_are_rejected() {
         use Kind::*;
         for (kind, json) in [
             (Some(Integer), "1.5"),
@@ -316,7 +307,7 @@ mod tests {
     }
 
     #[test]
-    fn a_name_says_where_its_value_is() {
+    fn the_name_determines_the_default_pointer() {
         let pointer = |name: &str| match Parameter::new(name, None) {
             Parameter::Payload { pointer, .. } => pointer.to_string(),
             other => panic!("{other:?}"),

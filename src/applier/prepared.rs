@@ -5,8 +5,8 @@ use std::ops::Range;
 
 use diesel::result::QueryResult;
 
-use super::RawEvent;
 use super::convert::Conversion;
+use super::event::RawEvent;
 use super::input::{DeclaredStep, Input, Item, Scope};
 use super::parameter::{Kind, Parameter, missing, read};
 use super::time::Storage;

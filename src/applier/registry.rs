@@ -1,4 +1,4 @@
-//! The appliers by event type, their types erased, so that nobody else knows a concrete one.
+//! Type-erased appliers, by event type.
 
 use std::collections::BTreeMap;
 use std::marker::PhantomData;
@@ -6,27 +6,26 @@ use std::sync::Arc;
 
 use serde::de::DeserializeOwned;
 
-use super::{Applier, Cause, Error, Event, RawEvent, Tx};
+use super::api::{Applier, Tx};
+use super::error::{Cause, Error};
+use super::event::{Event, RawEvent};
 use crate::event::Decoder;
 use crate::store::{Connection, ErrorClass, Failure, Kind, NotCommitted};
 
-/// An applier of any kind.
+/// The object-safe interface of Rust and SQL appliers.
 pub trait AnyApplier: Send + Sync {
-    /// The only database that it works on.
+    /// The database that the applier requires, or `None` if it works on all.
     fn database(&self) -> Option<&'static Kind> {
         None
     }
 
-    /// Whether it can commit by itself what others in its transaction have begun, so that each event has to have its own.
+    /// Whether the applier might commit the transaction itself. If so, its events are not batched.
     fn may_commit(&self) -> bool {
         false
     }
 
-    /// Applies the events of one transaction, all of them or none. Returns those that are to blame, if that is
-    /// known: the others can be applied without them.
-    ///
-    /// # Errors
-    /// As [`Applier::apply_batch`].
+    /// Applies a batch. Failures that can be attributed to specific events are returned in `Ok`;
+    /// the caller must then roll back, and can retry the batch without those events.
     fn apply(&self, tx: &mut Tx, events: &[RawEvent<'_>]) -> Result<Vec<Failure>, Error>;
 }
 
@@ -44,21 +43,21 @@ impl<A: Applier<C>, C: Connection> AnyApplier for Typed<A, C> {
         };
         let mut parsed: Vec<(usize, Event<'_, A::Payload>)> = Vec::with_capacity(events.len());
         let mut failures = Vec::new();
-        for (number, event) in events.iter().enumerate() {
+        for (index, event) in events.iter().enumerate() {
             match event.payload.parse() {
-                Ok(payload) => parsed.push((number, event.with(payload))),
+                Ok(payload) => parsed.push((index, event.with(payload))),
                 Err(error) => {
                     let reason =
                         format!("the payload does not fit what the applier expects: {error}");
-                    failures.push(Failure { event: number, class: ErrorClass::Never, reason });
+                    failures.push(Failure { event: index, class: ErrorClass::Never, reason });
                 }
             }
         }
         if !failures.is_empty() {
             return Ok(failures);
         }
-        let text = |number: usize| events[number].payload.as_str();
-        parsed.sort_by_cached_key(|(number, event)| (applier.row(&event.payload), text(*number)));
+        let text = |index: usize| events[index].payload.as_str();
+        parsed.sort_by_cached_key(|(index, event)| (applier.row(&event.payload), text(*index)));
         let (order, parsed): (Vec<usize>, Vec<Event<'_, A::Payload>>) = parsed.into_iter().unzip();
         let applied = match parsed.as_slice() {
             [event] => applier.apply(tx, event).map_err(|error| Error { event: Some(0), ..error }),
@@ -83,7 +82,6 @@ impl<A: Applier<C>, C: Connection> AnyApplier for Typed<A, C> {
     }
 }
 
-/// A function as an applier.
 struct Function<F, P>(F, PhantomData<fn() -> P>);
 
 impl<F, C, P> Applier<C> for Function<F, P>
@@ -99,18 +97,15 @@ where
     }
 }
 
-/// The appliers of a service.
 #[derive(Default, Clone)]
 pub struct Registry {
     appliers: BTreeMap<String, Arc<dyn AnyApplier>>,
-    /// Event types for which there were two.
-    twice: Vec<String>,
+    duplicates: Vec<String>,
     /// The decoders of the program, by queue name.
     pub(crate) decoders: BTreeMap<String, Decoder>,
 }
 
 impl Registry {
-    /// Adds a function.
     pub fn on<C: Connection, P: DeserializeOwned + 'static>(
         &mut self,
         event_type: &str,
@@ -119,39 +114,35 @@ impl Registry {
         self.applier(event_type, Function(apply, PhantomData));
     }
 
-    /// Adds an applier written in Rust.
     pub fn applier<C: Connection>(&mut self, event_type: &str, applier: impl Applier<C>) {
         self.insert(event_type, Arc::new(Typed(applier, PhantomData)));
     }
 
-    /// Adds an applier of any kind.
     pub fn insert(&mut self, event_type: &str, applier: Arc<dyn AnyApplier>) {
         if self.appliers.insert(event_type.to_owned(), applier).is_some() {
-            self.twice.push(event_type.to_owned());
+            self.duplicates.push(event_type.to_owned());
         }
     }
 
-    /// Event types that have two appliers: nobody can say which one is meant.
+    /// Event types that were registered more than once.
+    // RENAME twice duplicate_types
     pub fn twice(&self) -> &[String] {
-        &self.twice
+        &self.duplicates
     }
 
-    /// The appliers by event type.
     pub fn iter(&self) -> impl Iterator<Item = (&str, &Arc<dyn AnyApplier>)> {
         self.appliers.iter().map(|(event_type, applier)| (event_type.as_str(), applier))
     }
 
-    /// The event types that have an applier, in the order in which they are numbered.
+    /// The registered event types, sorted. Callers identify a type by its index in this list.
     pub fn event_types(&self) -> Vec<String> {
         self.appliers.keys().cloned().collect()
     }
 
-    /// How many event types have an applier.
     pub fn len(&self) -> usize {
         self.appliers.len()
     }
 
-    /// Whether no event type has an applier.
     pub fn is_empty(&self) -> bool {
         self.appliers.is_empty()
     }

@@ -1,6 +1,8 @@
 //! Connects the queues' envelopes to the rest of the configuration and to the program.
 
-use super::{Config, Problem, Queue};
+use super::error::Problem;
+use super::model::Config;
+use super::sections::Queue;
 use crate::applier::Registry;
 use crate::event::EventTimeSource;
 

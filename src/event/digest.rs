@@ -1,9 +1,9 @@
 //! The payload digest: SHA-256 over the event type and a canonical form of the payload.
 //!
-//! Canonical form: no white space, object keys sorted by code points, strings escaped only where JSON
-//! demands it, numbers as `[-]digits[e exponent]` with neither leading nor trailing zeros in the
-//! digits. So 10, 10.0 and 1e1 are one number, 9007199254740992 and 9007199254740993 are two, and no
-//! text is ever rounded (RFC 8785 goes through doubles and would).
+//! The canonical form has no whitespace, keys sorted by code point, minimal string escapes, and
+//! numbers as `[-]digits[e exponent]` without leading or trailing zeros. So 10, 10.0 and 1e1 are
+//! equal, but 9007199254740992 and 9007199254740993 differ. RFC 8785 is not used because it rounds
+//! numbers to doubles.
 
 use std::borrow::Cow;
 use std::fmt;
@@ -11,21 +11,18 @@ use std::fmt;
 use chrono::{DateTime, Utc};
 use sha2::{Digest as _, Sha256};
 
-use super::json::{Json, Node};
-use super::{Malformed, Pointer};
+use super::json::{Json, Node, quote};
+use super::malformed::Malformed;
+use super::pointer::Pointer;
 
-/// Largest exponent of a number, in digits; more cannot be a quantity of anything.
+/// Keeps exponent arithmetic within `i64`.
 const MAX_EXPONENT_DIGITS: usize = 18;
 
-/// 32 bytes that stand for an event type with its payload.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub struct Digest(pub [u8; 32]);
 
 impl Digest {
-    /// The digest of an event.
-    ///
-    /// # Errors
-    /// A number's exponent has more than 18 digits.
+    /// Fails if a number's exponent has more than 18 digits.
     pub fn of(event_type: &str, payload: &Json<'_>) -> Result<Self, Malformed> {
         let mut hash = Sha256::new();
         hash.update((event_type.len() as u64).to_be_bytes());
@@ -37,9 +34,6 @@ impl Digest {
     }
 
     /// The digest of an event without the `ignored` fields of its payload.
-    ///
-    /// # Errors
-    /// As [`Self::of`].
     pub fn without(
         ignored: &[Pointer],
         event_type: &str,
@@ -50,7 +44,7 @@ impl Digest {
         Self::of(event_type, &payload)
     }
 
-    /// The digest of an event whose time counts, too, to the nanosecond.
+    /// Extends the digest to cover the event's time, with nanosecond precision.
     pub fn with_time(self, time: DateTime<Utc>) -> Self {
         let mut hash = Sha256::new();
         hash.update(self.0);
@@ -59,7 +53,6 @@ impl Digest {
         Self(hash.finalize().into())
     }
 
-    /// The digest of bytes that are no event.
     pub fn of_bytes(bytes: &[u8]) -> Self {
         Self(Sha256::digest(bytes).into())
     }
@@ -71,7 +64,6 @@ impl fmt::Display for Digest {
     }
 }
 
-/// Bytes in hexadecimal digits.
 pub fn hex(bytes: &[u8]) -> String {
     const DIGITS: &[u8; 16] = b"0123456789abcdef";
     let digits = |byte: &u8| [byte >> 4, byte & 15].map(|digit| DIGITS[usize::from(digit)] as char);
@@ -119,18 +111,16 @@ fn write_canonical(json: &Json<'_>, out: &mut String) -> Result<(), Malformed> {
     Ok(())
 }
 
-#[expect(clippy::ptr_arg, reason = "what is borrowed had no escapes")]
+#[expect(clippy::ptr_arg, reason = "the Cow variant shows whether the source had escapes")]
 fn write_string(text: &Cow<'_, str>, out: &mut String) {
     match text {
-        // And needs none.
+        // A borrowed string had no escapes in the source, so it needs none here.
         Cow::Borrowed(text) => {
             out.push('"');
             out.push_str(text);
             out.push('"');
         }
-        Cow::Owned(text) => {
-            out.push_str(&serde_json::to_string(text).expect("a string can always be written"));
-        }
+        Cow::Owned(text) => out.push_str(&quote(text)),
     }
 }
 
@@ -250,7 +240,7 @@ mod tests {
     }
 
     #[test]
-    fn an_exponent_of_absurd_length_is_refused() {
+    fn an_oversized_exponent_is_rejected() {
         assert!(canonical_number("1e1000000000000000000").is_err());
         assert_eq!(canonical_number("1e0000000000000000000000001").unwrap(), "1e1");
     }
@@ -259,7 +249,7 @@ mod tests {
         "-?(0|[1-9][0-9]{0,20})(\\.[0-9]{1,20})?([eE][+-]?[0-9]{1,2})?"
     }
 
-    /// Few enough values that two of them are often the same.
+    /// Draws from few values, so that two generated payloads are often equal.
     fn payload() -> impl Strategy<Value = serde_json::Value> {
         use serde_json::{Value, json};
         let leaf = prop_oneof![

@@ -1,6 +1,6 @@
-//! Strict JSON: as RFC 8259, and besides no duplicate keys, a bounded depth, and numbers kept as
-//! they were written. serde_json does the grammar; its own `Value` would round numbers through
-//! doubles and let the last of two equal keys win.
+//! Strict JSON: RFC 8259 without duplicate keys, with limited depth and with numbers kept as
+//! written. serde_json validates the syntax; its `Value` is not used because it rounds numbers to
+//! doubles and accepts duplicate keys.
 
 use std::borrow::Cow;
 use std::collections::HashSet;
@@ -8,7 +8,7 @@ use std::ops::Range;
 
 use serde::de::IgnoredAny;
 
-use super::Malformed;
+use super::malformed::Malformed;
 
 /// Deepest nesting of arrays and objects.
 pub const MAX_DEPTH: usize = 128;
@@ -18,29 +18,24 @@ pub const MAX_DEPTH: usize = 128;
 pub struct Json<'a> {
     /// The text of this value, without surrounding white space.
     pub text: &'a str,
-    /// What it is.
     pub node: Node<'a>,
 }
 
-/// What a JSON value is.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Node<'a> {
-    /// `null`
     Null,
-    /// `true` or `false`
     Bool(bool),
     /// A number as it was written.
     Number(&'a str),
     /// A string, unescaped.
     String(Cow<'a, str>),
-    /// An array.
     Array(Vec<Json<'a>>),
     /// An object; keys are distinct and in source order.
     Object(Vec<(Cow<'a, str>, Json<'a>)>),
 }
 
 impl<'a> Json<'a> {
-    /// The member of that name, if this is an object that has it.
+    // RENAME member field
     pub fn member(&self, key: &str) -> Option<&Json<'a>> {
         match &self.node {
             Node::Object(members) => members.iter().find(|(k, _)| k == key).map(|(_, v)| v),
@@ -48,7 +43,6 @@ impl<'a> Json<'a> {
         }
     }
 
-    /// The element at that place, if this is an array that has it.
     pub fn element(&self, index: usize) -> Option<&Json<'a>> {
         match &self.node {
             Node::Array(elements) => elements.get(index),
@@ -56,7 +50,6 @@ impl<'a> Json<'a> {
         }
     }
 
-    /// The text, if this is a string.
     pub fn as_str(&self) -> Option<&str> {
         match &self.node {
             Node::String(text) => Some(text),
@@ -212,7 +205,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_strict_json_is_refused() {
+    fn invalid_json_is_rejected() {
         let many_keys = |count: usize, last: &str| {
             let keys = (0..count - 1).map(|n| format!("\"k{n}\":{n},")).collect::<String>();
             format!("{{{keys}\"{last}\":0}}")
@@ -253,25 +246,24 @@ mod tests {
     }
 
     #[test]
-    fn a_key_of_serde_json_s_own_is_a_key_like_any_other() {
+    fn serde_json_private_keys_are_ordinary_keys() {
         let text = r#"{"$serde_json::private::Number":"1","$serde_json::private::RawValue":"2"}"#;
         assert!(matches!(parse(text).unwrap().node, Node::Object(members) if members.len() == 2));
     }
 
     proptest! {
         #[test]
-        fn no_text_panics(text in "\\PC*") {
+        fn parsing_never_panics(text in "\\PC*") {
             _ = parse(&text);
         }
 
         #[test]
-        fn json_like_text_is_taken_exactly_when_serde_json_takes_it(
+        fn accepts_the_same_syntax_as_serde_json(
             text in r#"[\[\]{}:,"0-9.eE+\-a\\utrfnls ]{0,24}"#
         ) {
             let lenient = serde_json::from_str::<serde_json::Value>(&text).is_ok();
             match parse(&text) {
                 Ok(_) => prop_assert!(lenient),
-                // A number beyond a double's range is no value for serde_json, but exact here.
                 Err(Malformed(reason)) => prop_assert!(!lenient || reason.contains("duplicate key")),
             }
         }

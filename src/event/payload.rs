@@ -3,8 +3,8 @@
 use base64::prelude::{BASE64_STANDARD, Engine};
 use serde::de::DeserializeOwned;
 
-use super::Malformed;
 use super::json::{self, Json, Node};
+use super::malformed::Malformed;
 
 /// A payload as the JSON text that the producer sent, known to be strict JSON.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -15,10 +15,6 @@ pub struct Payload {
 }
 
 impl Payload {
-    /// The payload in `text`.
-    ///
-    /// # Errors
-    /// The text is not strict JSON.
     pub fn new(text: &str) -> Result<Self, Malformed> {
         let data = json::parse(text)?.member("data_base64").and_then(|encoded| {
             String::from_utf8(BASE64_STANDARD.decode(encoded.as_str()?).ok()?).ok()
@@ -30,15 +26,11 @@ impl Payload {
         Self { text: json.text.into(), data: None }
     }
 
-    /// The JSON text.
     pub fn as_str(&self) -> &str {
         &self.text
     }
 
     /// Deserializes the payload, or else the JSON in `data_base64`.
-    ///
-    /// # Errors
-    /// The payload does not fit the type.
     pub fn parse<T: DeserializeOwned>(&self) -> Result<T, serde_json::Error> {
         serde_json::from_str(&self.text).or_else(|error| match self.data() {
             Some(data) => serde_json::from_str(data.text),
@@ -46,7 +38,6 @@ impl Payload {
         })
     }
 
-    /// The payload as a tree.
     pub fn json(&self) -> Json<'_> {
         json::parse(&self.text).expect("the payload was parsed before")
     }

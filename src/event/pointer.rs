@@ -6,15 +6,16 @@ use serde::Deserialize;
 
 use super::json::{Json, Node};
 
-/// A place in a JSON document; the empty pointer is the whole document.
+/// A JSON Pointer. The empty pointer refers to the whole document.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[cfg_attr(test, schemars(with = "String", extend("pattern" = "^(/([^~]|~[01])*)?$")))]
 #[serde(try_from = "String")]
 pub struct Pointer {
     text: String,
     tokens: Vec<String>,
 }
 
-/// The text is no JSON Pointer.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error(
     "{0:?} is not a JSON Pointer: it must be empty or begin with '/', and '~' must be followed by \
@@ -22,32 +23,32 @@ pub struct Pointer {
 )]
 pub struct PointerError(String);
 
-/// The pointer to a member of what `parent` leads to, as text.
-pub fn below(parent: &str, member: &str) -> String {
-    format!("{parent}/{}", member.replace('~', "~0").replace('/', "~1"))
+/// Appends an escaped field name to the pointer `parent`.
+// RENAME below child_pointer
+pub fn below(parent: &str, field: &str) -> String {
+    format!("{parent}/{}", field.replace('~', "~0").replace('/', "~1"))
 }
 
 impl Pointer {
-    /// Puts a value where the pointer leads, with the objects and arrays on the way.
+    /// Sets the value at this pointer, creating missing objects and arrays.
     pub fn put(&self, root: &mut serde_json::Value, value: serde_json::Value) {
-        let place = self.tokens.iter().fold(root, |place, token| match array_index(token) {
-            Some(index) if !place.is_object() => {
-                let mut list = place.as_array_mut().map(std::mem::take).unwrap_or_default();
+        let slot = self.tokens.iter().fold(root, |slot, token| match array_index(token) {
+            Some(index) if !slot.is_object() => {
+                let mut list = slot.as_array_mut().map(std::mem::take).unwrap_or_default();
                 list.resize(list.len().max(index + 1), serde_json::Value::Null);
-                *place = list.into();
-                &mut place[index]
+                *slot = list.into();
+                &mut slot[index]
             }
             _ => {
-                if !place.is_object() {
-                    *place = serde_json::json!({});
+                if !slot.is_object() {
+                    *slot = serde_json::json!({});
                 }
-                &mut place[token]
+                &mut slot[token]
             }
         });
-        *place = value;
+        *slot = value;
     }
 
-    /// The value at this place.
     pub fn find<'j, 'a>(&self, json: &'j Json<'a>) -> Option<&'j Json<'a>> {
         self.tokens.iter().try_fold(json, |json, token| step(json, token))
     }
@@ -55,11 +56,11 @@ impl Pointer {
     /// The values at this pointer, in document order. The token `*` matches every array element.
     pub(super) fn find_all<'j, 'a>(&self, json: &'j Json<'a>) -> Vec<&'j Json<'a>> {
         self.tokens.iter().fold(vec![json], |found, token| {
-            let below = |json: &'j Json<'a>| match &json.node {
+            let children = |json: &'j Json<'a>| match &json.node {
                 Node::Array(elements) if token == ANY => elements.as_slice(),
                 _ => step(json, token).map(std::slice::from_ref).unwrap_or_default(),
             };
-            found.into_iter().flat_map(below).collect()
+            found.into_iter().flat_map(children).collect()
         })
     }
 
@@ -69,7 +70,8 @@ impl Pointer {
         remove(json, &self.tokens);
     }
 
-    /// Whether one pointer leads to or into the value of the other. `*` in `self` matches any token.
+    /// Whether one pointer leads to or into the value of the other. `*` in `self` matches any
+    /// token.
     pub fn overlaps(&self, other: &Self) -> bool {
         self.tokens.iter().zip(&other.tokens).all(|(own, other)| own == other || own == ANY)
     }
@@ -131,9 +133,9 @@ impl TryFrom<String> for Pointer {
         if text.is_empty() {
             return Ok(Self { text, tokens: Vec::new() });
         }
-        let escapes_are_right = text.replace("~0", "").replace("~1", "").find('~').is_none();
+        let has_valid_escapes = text.replace("~0", "").replace("~1", "").find('~').is_none();
         match text.strip_prefix('/') {
-            Some(path) if escapes_are_right => {
+            Some(path) if has_valid_escapes => {
                 let unescape = |token: &str| token.replace("~1", "/").replace("~0", "~");
                 let tokens = path.split('/').map(unescape).collect();
                 Ok(Self { text, tokens })
@@ -163,7 +165,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn pointers_find_what_rfc_6901_says() {
+    fn pointers_follow_rfc_6901() {
         let text = r#"{"foo":["bar","baz"],"":0,"a/b":1,"m~n":8,"~1":9,"o":{"x":null}}"#;
         let json = parse(text).unwrap();
         for (pointer, expected) in [

@@ -1,4 +1,4 @@
-//! The time that is fixed with an event's id: copies of an event have the same, whenever they are sent.
+//! The event time used for retention, which must be the same for every copy of an event.
 
 use std::fmt;
 use std::str::FromStr;
@@ -6,15 +6,16 @@ use std::str::FromStr;
 use chrono::{DateTime, SubsecRound, Utc};
 use serde::Deserialize;
 
-use super::{Event, Malformed};
-use crate::support::bounded::number;
+use super::decoded::Event;
+use super::malformed::Malformed;
+use crate::support::bounded::Integer;
 
 /// Where an event type's time comes from.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case", deny_unknown_fields)]
 pub enum EventTimeSource {
-    /// The envelope's occurred-at, which copies then have to share: a producer that stamps its retries
-    /// anew is found out by conflicts.
+    /// The envelope's `occurred_at`. A copy with a different time is held as a conflict.
     OccurredAt,
     /// The id is a UUID of version 7 (RFC 9562, section 5.7).
     #[serde(rename = "uuidv7")]
@@ -25,14 +26,14 @@ pub enum EventTimeSource {
     Snowflake {
         /// The epoch, in milliseconds since 1970.
         epoch_millis: u64,
-        /// How many lower bits are no time.
-        #[serde(default = "usual_shift_bits", deserialize_with = "number::<0, 63, _, _>")]
+        /// The number of low bits that are not part of the timestamp.
+        #[serde(default = "default_shift_bits", with = "Integer::<u32, 0, 63>")]
         shift_bits: u32,
     },
 }
 
-/// As in most Snowflake numbers.
-fn usual_shift_bits() -> u32 {
+/// The layout of most Snowflake ids.
+fn default_shift_bits() -> u32 {
     22
 }
 
@@ -52,7 +53,7 @@ impl fmt::Display for EventTimeSource {
 impl FromStr for EventTimeSource {
     type Err = ();
 
-    /// Reads what `Display` wrote.
+    /// Parses the output of `Display`, which is stored in the database.
     fn from_str(text: &str) -> Result<Self, ()> {
         match text {
             "occurred_at" => Ok(Self::OccurredAt),
@@ -70,10 +71,8 @@ impl FromStr for EventTimeSource {
     }
 }
 
-/// A time as in RFC 3339. Of a leap second it is the first moment after it, as PostgreSQL takes it: no database keeps one.
-///
-/// # Errors
-/// It is written in another way.
+/// Parses an RFC 3339 time. Databases cannot store a leap second, so it becomes the following
+/// second, as in PostgreSQL.
 pub fn parse_time(text: &str) -> Result<DateTime<Utc>, chrono::ParseError> {
     let time = DateTime::parse_from_rfc3339(text)?.to_utc();
     let within_leap = time.timestamp_subsec_nanos().checked_sub(1_000_000_000);
@@ -82,14 +81,11 @@ pub fn parse_time(text: &str) -> Result<DateTime<Utc>, chrono::ParseError> {
 }
 
 impl EventTimeSource {
-    /// The time that is fixed with the event's id, as exact as the databases keep it.
-    ///
-    /// # Errors
-    /// The event does not tell.
+    /// The event's time, truncated to microseconds like a database timestamp.
     pub fn time_of(self, event: &Event) -> Result<DateTime<Utc>, Malformed> {
         let time = match self {
             Self::OccurredAt => event.occurred_at.ok_or_else(|| {
-                Malformed::new("it has no occurred-at, by which events of its type are forgotten")
+                Malformed::new("the event has no occurred_at, which retention.event_time requires")
             })?,
             source => time_of_id(source, &event.id)?,
         };
@@ -98,7 +94,7 @@ impl EventTimeSource {
 }
 
 fn time_of_id(source: EventTimeSource, id: &str) -> Result<DateTime<Utc>, Malformed> {
-    // An id of several parts ends with the one that the producer made.
+    // In a composite id, the last part contains the timestamp.
     let id = id.rsplit(' ').next().unwrap_or(id);
     let (millis, what) = match source {
         EventTimeSource::UuidV7 => (uuid_v7_millis(id), "a UUID of version 7"),
@@ -113,7 +109,7 @@ fn time_of_id(source: EventTimeSource, id: &str) -> Result<DateTime<Utc>, Malfor
     };
     millis
         .and_then(|millis| DateTime::from_timestamp_millis(i64::try_from(millis).ok()?))
-        .ok_or_else(|| Malformed::new(format!("its id is not {what}, by which its time is told")))
+        .ok_or_else(|| Malformed(format!("the event id is not {what}; check retention.event_time")))
 }
 
 fn uuid_v7_millis(id: &str) -> Option<u64> {
@@ -147,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn a_leap_second_is_the_next_one() {
+    fn a_leap_second_becomes_the_following_second() {
         for (text, expected) in [
             ("2016-12-31T23:59:60.25Z", Some("2017-01-01T00:00:00.250Z")),
             ("2016-12-31T23:59:59Z", Some("2016-12-31T23:59:59Z")),
@@ -160,7 +156,7 @@ mod tests {
     }
 
     #[test]
-    fn ids_tell_their_time() {
+    fn timestamps_are_extracted_from_ids() {
         use EventTimeSource::{Snowflake, Ulid, UuidV7};
         let twitter = Snowflake { epoch_millis: 1_288_834_974_657, shift_bits: 22 };
         for (source, id, expected) in [
@@ -187,7 +183,7 @@ mod tests {
     }
 
     #[test]
-    fn a_source_is_read_as_it_was_written() {
+    fn a_source_round_trips_through_its_string_form() {
         for source in [
             EventTimeSource::OccurredAt,
             EventTimeSource::UuidV7,
@@ -200,7 +196,7 @@ mod tests {
     }
 
     #[test]
-    fn an_event_without_its_time_is_refused() {
+    fn an_event_without_a_time_is_rejected() {
         let event = crate::event::Envelope::default()
             .read(r#"{"event_id":"1","event_type":"t","payload":1}"#)
             .unwrap();

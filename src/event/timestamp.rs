@@ -6,8 +6,10 @@ use chrono::{
 };
 use serde::Deserialize;
 
+use super::digest::canonical_number;
 use super::json::{Json, Node};
-use super::{Zone, canonical_number, parse_time};
+use super::time::parse_time;
+use super::zone::Zone;
 
 /// Longest text that is tried in formats other than RFC 3339.
 const MAX_TIME_BYTES: usize = 100;
@@ -21,6 +23,7 @@ const NANOS_PER_SECOND: u32 = 1_000_000_000;
 
 /// How numbers, strings of digits and dates like 01/03/2026 are read. Other values need no format.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema, serde::Serialize))]
 #[serde(rename_all = "snake_case")]
 pub enum TimeFormat {
     /// By the number of digits: 10 are seconds, 13 milliseconds, and 8, 14 or 17 are compact.
@@ -28,11 +31,11 @@ pub enum TimeFormat {
     Auto,
     /// Seconds since 1970-01-01T00:00:00Z.
     EpochSeconds,
-    /// Milliseconds since then.
+    /// Milliseconds since the Unix epoch.
     EpochMillis,
-    /// Microseconds since then.
+    /// Microseconds since the Unix epoch.
     EpochMicros,
-    /// Nanoseconds since then.
+    /// Nanoseconds since the Unix epoch.
     EpochNanos,
     /// Days since 1970-01-01.
     EpochDays,
@@ -47,25 +50,25 @@ pub enum TimeFormat {
 /// Why a value is not a time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum TimeError {
-    /// It is another kind of JSON value than a string or a number.
+    /// A JSON value other than a string or a number.
     WrongType(&'static str),
-    /// It is in no supported format, or is not on the calendar.
+    /// An unsupported format, or a date that does not exist.
     Invalid,
-    /// It is a number whose unit cannot be told.
+    /// A number whose unit cannot be inferred.
     AmbiguousNumber,
-    /// Its day and month could be exchanged.
+    /// The day and the month could be swapped.
     AmbiguousDate,
-    /// Its year is not between 1 and 9999 in the database's zone.
+    /// The year is not between 1 and 9999 in the database's zone.
     OutOfRange,
-    /// It is a number that is not a time in the configured format.
+    /// A number that is not a time in the configured format.
     FormatMismatch,
-    /// It is a date where an instant is needed.
+    /// A date where an instant is needed.
     DateOnly,
     /// The zone's clocks show this time twice.
     Repeated(Zone),
     /// The zone's clocks skip this time.
     Skipped(Zone),
-    /// It has to be sent to the database as a local time that the zone's clocks show twice.
+    /// The database needs a local time, which is ambiguous in the session's zone.
     RepeatedInSession(Zone),
 }
 
@@ -113,21 +116,16 @@ impl TimeError {
     }
 }
 
-/// What a producer wrote.
+/// A parsed time, before a default zone is applied.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Timestamp {
-    /// A point in time.
     Instant(DateTime<Utc>),
     /// A date and time without a zone.
     Local(NaiveDateTime),
-    /// A calendar date.
     Date(NaiveDate),
 }
 
 /// Reads a point in time. One without a zone is read in `zone`.
-///
-/// # Errors
-/// The value is not a time, or is ambiguous.
 pub fn read_time(
     value: &Json<'_>,
     format: TimeFormat,
@@ -140,10 +138,6 @@ pub fn read_time(
 }
 
 impl Timestamp {
-    /// Reads a JSON string or number.
-    ///
-    /// # Errors
-    /// The value is not a time, or is ambiguous.
     pub fn read(value: &Json<'_>, format: TimeFormat) -> Result<Self, TimeError> {
         match &value.node {
             Node::String(text) => Self::parse(text, format),
@@ -152,10 +146,6 @@ impl Timestamp {
         }
     }
 
-    /// Parses a string.
-    ///
-    /// # Errors
-    /// The text is not a time, or is ambiguous.
     pub fn parse(text: &str, format: TimeFormat) -> Result<Self, TimeError> {
         if let Ok(time) = parse_time(text) {
             return Ok(Self::Instant(time));
@@ -171,10 +161,8 @@ impl Timestamp {
         from_text(text, format)
     }
 
-    /// The point in time that this is in `zone`. A date stands for its midnight.
-    ///
-    /// # Errors
-    /// The zone's clocks skip or repeat it.
+    /// Resolves the time in `zone`; a date means midnight. Fails if a clock change skips or repeats
+    /// the local time.
     pub fn instant(self, zone: Zone) -> Result<DateTime<Utc>, TimeError> {
         let local = match self {
             Self::Instant(time) => return Ok(time),

@@ -1,18 +1,17 @@
-//! To which trace an event belongs, after the W3C's Trace Context: <https://www.w3.org/TR/trace-context/>.
+//! W3C Trace Context for events: <https://www.w3.org/TR/trace-context/>.
 
 use std::fmt;
 use std::str::FromStr;
 
 use sha2::{Digest, Sha256};
 
-/// What a producer says of its trace: the member `traceparent` of a body, as CloudEvents has it, too.
+/// The producer's trace context, from the body's `traceparent` field (as in CloudEvents).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct TraceParent {
-    /// The trace's id.
     pub trace: u128,
     /// The span within which the event was sent.
     pub span: u64,
-    /// Whether the producer records the trace.
+    /// The `sampled` flag.
     pub is_recorded: bool,
 }
 
@@ -23,20 +22,16 @@ impl FromStr for TraceParent {
         let mut parts = text.split('-');
         let mut number = |digits: usize| {
             let is_digit = |byte: u8| matches!(byte, b'0'..=b'9' | b'a'..=b'f');
-            let part = parts.next().ok_or(())?;
-            match part.len() == digits && part.bytes().all(is_digit) {
-                true => u128::from_str_radix(part, 16).map_err(drop),
-                false => Err(()),
-            }
+            let part =
+                parts.next().filter(|part| part.len() == digits && part.bytes().all(is_digit));
+            u128::from_str_radix(part.ok_or(())?, 16).map_err(drop)
         };
         let (version, trace) = (number(2)?, number(32)?);
         let (span, flags) = (number(16)? as u64, number(2)?);
-        // Later versions may go on.
+        // Later versions of the format may append fields.
         let is_known = version == 0 && parts.next().is_none() || (1..0xff).contains(&version);
-        match is_known && trace != 0 && span != 0 {
-            true => Ok(Self { trace, span, is_recorded: flags & 1 == 1 }),
-            false => Err(()),
-        }
+        let is_valid = is_known && trace != 0 && span != 0;
+        is_valid.then_some(Self { trace, span, is_recorded: flags & 1 == 1 }).ok_or(())
     }
 }
 
@@ -47,34 +42,30 @@ impl fmt::Display for TraceParent {
     }
 }
 
-/// Where a span stands.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+// RENAME SpanPlace SpanIds
 pub struct SpanPlace {
-    /// The trace's id.
     pub trace: u128,
-    /// The span's own id.
     pub span: u64,
-    /// The span that it belongs to.
     pub parent: Option<u64>,
 }
 
-/// Which traces are recorded, and the ids of their spans. All follows from the event, so that each process finds the same ids and
-/// none has to be kept.
+/// Derives sampling decisions and span ids from the event id, so that all processes agree on them
+/// without storing anything.
 #[derive(Debug, Clone)]
 pub struct Tracing {
     consumer: String,
-    /// From 0 to 1.
     sampling: f64,
 }
 
 impl Tracing {
-    /// Of a consumer; `sampling` is the part of the traces that begin here and are recorded.
+    /// `sampling` is the fraction (0 to 1) of events to trace among those without a parent.
     pub fn new(consumer: &str, sampling: f64) -> Self {
         Self { consumer: consumer.to_owned(), sampling }
     }
 
-    /// The span in which an event is applied; nothing if its trace is not recorded. A producer's own trace is continued, and
-    /// recorded if the producer does.
+    /// The span for applying an event, or `None` if it is not sampled. An event with a parent
+    /// continues that trace and follows its sampling decision.
     pub fn of_event(&self, event_id: &str, parent: Option<TraceParent>) -> Option<SpanPlace> {
         if parent.is_some_and(|parent| !parent.is_recorded) {
             return None;
@@ -95,7 +86,7 @@ impl Tracing {
         }
     }
 
-    /// The span in which a message of the event is sent, by the message's key.
+    /// The span for sending the event's outbox message that has the idempotency key `key`.
     pub fn of_message(
         &self,
         event_id: &str,
@@ -112,34 +103,34 @@ impl Tracing {
 mod tests {
     use super::*;
 
-    const GIVEN: &str = "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01";
+    const HEADER: &str = "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01";
 
     #[test]
-    fn a_producers_trace_is_read_as_the_recommendation_says() {
-        let parent: TraceParent = GIVEN.parse().unwrap();
-        assert_eq!((parent.to_string().as_str(), parent.is_recorded), (GIVEN, true));
-        for (text, is_right) in [
-            (GIVEN.replace("-01", "-00"), true),
-            (GIVEN.replace("00-4b", "01-4b") + "-more", true),
-            (GIVEN.to_owned() + "-more", false),
-            (GIVEN.replace("00-4b", "ff-4b"), false),
-            (GIVEN.to_uppercase(), false),
-            (GIVEN.replace("00f067aa0ba902b7", "0000000000000000"), false),
-            (GIVEN.replace("-01", ""), false),
-            (GIVEN.replace("4bf9", "+bf9"), false),
+    fn traceparent_parsing_follows_the_specification() {
+        let parent: TraceParent = HEADER.parse().unwrap();
+        assert_eq!((parent.to_string().as_str(), parent.is_recorded), (HEADER, true));
+        for (text, is_valid) in [
+            (HEADER.replace("-01", "-00"), true),
+            (HEADER.replace("00-4b", "01-4b") + "-more", true),
+            (HEADER.to_owned() + "-more", false),
+            (HEADER.replace("00-4b", "ff-4b"), false),
+            (HEADER.to_uppercase(), false),
+            (HEADER.replace("00f067aa0ba902b7", "0000000000000000"), false),
+            (HEADER.replace("-01", ""), false),
+            (HEADER.replace("4bf9", "+bf9"), false),
             (String::new(), false),
         ] {
-            assert_eq!(text.parse::<TraceParent>().is_ok(), is_right, "{text}");
+            assert_eq!(text.parse::<TraceParent>().is_ok(), is_valid, "{text}");
         }
     }
 
     #[test]
-    fn the_ids_follow_from_the_event() {
+    fn span_ids_are_derived_from_the_event() {
         let all = Tracing::new("c", 1.0);
         let of_event = all.of_event("a", None).unwrap();
         assert_eq!(all.of_event("a", None), Some(of_event));
         assert_ne!(all.of_event("b", None).unwrap().trace, of_event.trace);
-        let parent: TraceParent = GIVEN.parse().unwrap();
+        let parent: TraceParent = HEADER.parse().unwrap();
         let continued = all.of_event("a", Some(parent)).unwrap();
         assert_eq!((continued.trace, continued.parent), (parent.trace, Some(parent.span)));
         let sent = all.of_message("a", Some(parent), &[7; 16]).unwrap();
@@ -147,9 +138,9 @@ mod tests {
     }
 
     #[test]
-    fn the_producer_decides_or_else_the_part() {
+    fn the_parent_sampling_decision_overrides_the_ratio() {
         let none = Tracing::new("c", 0.0);
-        let parent: TraceParent = GIVEN.parse().unwrap();
+        let parent: TraceParent = HEADER.parse().unwrap();
         assert!(none.of_event("a", Some(parent)).is_some() && none.of_event("a", None).is_none());
         let unrecorded = TraceParent { is_recorded: false, ..parent };
         assert!(Tracing::new("c", 1.0).of_event("a", Some(unrecorded)).is_none());

@@ -14,6 +14,7 @@ const OFFSETS: std::ops::RangeInclusive<i32> = -12 * 3600..=14 * 3600;
 
 /// A time zone, written as `"+08:00"`, `"Asia/Shanghai"` or `"UTC"`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(with = "String"))]
 #[serde(try_from = "String")]
 pub struct Zone(Rule);
 
@@ -32,7 +33,6 @@ enum Rule {
 pub struct ZoneError(String);
 
 impl Zone {
-    /// Coordinated Universal Time.
     pub const UTC: Self = Self(Rule::Fixed(FixedOffset::east_opt(0).unwrap()));
 
     /// The zone that is always `seconds` east of UTC, if that is a valid offset.

@@ -1,4 +1,4 @@
-//! Where messages are sent to, as `[[target]]` says.
+//! The `[[target]]` configuration: destinations of outbox messages.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -12,11 +12,13 @@ use serde::Deserialize;
 
 use super::http::{HttpPlace, SigningKey};
 use crate::cmq::{Endpoint, is_valid_name};
-use crate::support::bounded::{duration, optional_number};
+#[cfg(test)]
+use crate::support::bounded::schema::{HTTP_URL, NAME, one_of};
+use crate::support::bounded::{Integer, NAME_RULE, Seconds};
 use crate::support::http::secret_header;
 
-/// What says of each message which one it is, and where it ends.
-const OWN_HEADERS: [&str; 10] = [
+/// Headers that identify or frame a message, and so cannot be configured.
+const RESERVED_HEADERS: [&str; 10] = [
     "connection",
     "content-length",
     "content-type",
@@ -28,55 +30,49 @@ const OWN_HEADERS: [&str; 10] = [
     "webhook-signature",
     "webhook-timestamp",
 ];
-/// Requests to an HTTP target at the same time, if it does not say otherwise.
-const USUAL_REQUESTS: usize = 32;
-/// A queue's requests have 16 messages each.
-const QUEUE_REQUESTS: usize = 4;
-/// After its time to answer a message is left to this process for so long, to write down what became of it.
-const SETTLING_TIME: Duration = Duration::from_secs(5);
-/// A message may be on its way for so long, whatever the time-out of its target.
+/// The first method is the default.
+const METHODS: [&str; 3] = ["POST", "PUT", "PATCH"];
+const DEFAULT_HTTP_REQUESTS: usize = 32;
+/// Lower than for HTTP because each CMQ request carries up to 16 messages.
+const DEFAULT_CMQ_REQUESTS: usize = 4;
+/// How long a lease outlasts the request timeout, so that the sender can record the result.
+const LEASE_MARGIN: Duration = Duration::from_secs(5);
+/// The longest time that a message to any target can be in flight.
 pub const LONGEST_LEASE: TimeDelta =
-    TimeDelta::seconds((MAX_TIMEOUT_SECONDS + SETTLING_TIME.as_secs()) as i64);
+    TimeDelta::seconds((MAX_TIMEOUT_SECONDS + LEASE_MARGIN.as_secs()) as i64);
 const MAX_TIMEOUT_SECONDS: u64 = 60;
 
-/// `[[target]]`
 #[derive(Debug, Clone, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[cfg_attr(test, schemars(with = "TargetTable"))]
 #[serde(try_from = "TargetTable")]
 pub struct Target {
-    /// By which appliers name it, 64 letters, digits and - at most.
     pub name: String,
-    /// Where it is.
     pub place: Place,
-    /// How long a request may take, 1 s to 60 s.
     pub timeout: Duration,
-    /// Requests at the same time, 1 to 1,000.
     pub max_requests: usize,
-    /// Messages a second at most, 1 to 1,000,000; as many as it takes if not given.
     pub per_second: Option<u32>,
-    /// Whether a message that cannot be sent stops the later ones of its ordering key, until a person has settled it.
     pub stops_at_dead: bool,
 }
 
-/// Where a target is.
+/// The address of a target.
 #[derive(Debug, Clone)]
 pub enum Place {
-    /// A CMQ queue.
     Queue(Endpoint, String),
-    /// A CMQ topic.
     Topic(Endpoint, String),
-    /// An HTTP URL.
     Http(Box<HttpPlace>),
 }
 
 impl Target {
-    /// How long a message belongs to the process that is about to send it. If that dies, others send it after this time.
+    /// How long a message is reserved for its sender. If the sender crashes, another process takes
+    /// over after this time.
     pub fn lease(&self) -> Duration {
-        self.timeout + SETTLING_TIME
+        self.timeout + LEASE_MARGIN
     }
 }
 
 impl std::fmt::Display for Place {
-    /// Without what may be secret.
+    /// Omits the parts of a URL that may be secret.
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
             Self::Queue(endpoint, name) => write!(f, "the queue {name} at {endpoint}"),
@@ -86,33 +82,56 @@ impl std::fmt::Display for Place {
     }
 }
 
-/// `[[target]]` as it is written: a queue, a topic, or a URL.
+/// A destination of outbox messages: a `queue` or `topic` with its `endpoint`, or a `url`.
 #[derive(Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[cfg_attr(test, schemars(transform = one_of(&["queue endpoint", "topic endpoint", "url"])))]
 #[serde(deny_unknown_fields)]
 struct TargetTable {
+    /// The name by which appliers refer to the target.
+    #[cfg_attr(test, schemars(pattern(NAME)))]
     name: String,
+    /// The name of a CMQ queue.
     queue: Option<String>,
+    /// The name of a CMQ topic.
     topic: Option<String>,
+    /// The URL of the queue's or topic's region.
+    #[cfg_attr(test, schemars(with = "Option<String>", pattern(HTTP_URL)))]
     endpoint: Option<Endpoint>,
+    /// An HTTP URL that receives each payload with an Idempotency-Key header.
+    #[cfg_attr(test, schemars(with = "Option<String>", pattern(HTTP_URL)))]
     url: Option<SecretString>,
+    /// The HTTP method.
+    #[cfg_attr(test, schemars(extend("enum" = METHODS, "default" = METHODS[0])))]
     method: Option<String>,
+    /// Extra HTTP request headers.
+    #[cfg_attr(test, schemars(with = "BTreeMap<String, String>"))]
     #[serde(default)]
     headers: BTreeMap<String, SecretString>,
+    /// A token sent as `Authorization: Bearer TOKEN`.
+    #[cfg_attr(test, schemars(with = "Option<String>"))]
     token: Option<SecretString>,
+    /// Standard Webhooks keys: `whsec_` and 24 to 64 bytes in Base64. Each key adds a signature.
+    #[cfg_attr(test, schemars(with = "Vec<String>"))]
     #[serde(default)]
     signing_keys: Vec<SecretString>,
+    /// A PEM file with additional trusted CA certificates.
     ca: Option<PathBuf>,
-    #[serde(default = "usual_timeout", deserialize_with = "duration::<1, MAX_TIMEOUT_SECONDS, _>")]
+    /// The request timeout.
+    #[serde(default = "default_timeout", with = "Seconds::<1, MAX_TIMEOUT_SECONDS>")]
     timeout: Duration,
-    #[serde(default, deserialize_with = "optional_number::<1, 1_000, _, _>")]
+    /// The maximum number of concurrent requests. Defaults to 32 for HTTP and 4 for CMQ.
+    #[serde(default, with = "Integer::<usize, 1, 1_000>")]
     max_requests: Option<usize>,
-    #[serde(default, deserialize_with = "optional_number::<1, 1_000_000, _, _>")]
+    /// The maximum number of messages per second from each process. Unlimited by default.
+    #[serde(default, with = "Integer::<u32, 1, 1_000_000>")]
     per_second: Option<u32>,
+    /// Whether a dead letter blocks later messages with its ordering key until an operator acts.
     #[serde(default)]
     stops_at_dead: bool,
 }
 
-fn usual_timeout() -> Duration {
+fn default_timeout() -> Duration {
     Duration::from_secs(5)
 }
 
@@ -121,21 +140,18 @@ impl TryFrom<TargetTable> for Target {
 
     fn try_from(table: TargetTable) -> Result<Self, String> {
         if !is_valid_name(&table.name) {
-            return Err(
-                "name: it must begin with a letter and hold letters, digits and -, 64 at most"
-                    .into(),
-            );
+            return Err(format!("name: {NAME_RULE}"));
         }
         let place = table.place()?;
-        let usual_requests = match place {
-            Place::Http(_) => USUAL_REQUESTS,
-            Place::Queue(..) | Place::Topic(..) => QUEUE_REQUESTS,
+        let default_requests = match place {
+            Place::Http(_) => DEFAULT_HTTP_REQUESTS,
+            Place::Queue(..) | Place::Topic(..) => DEFAULT_CMQ_REQUESTS,
         };
         Ok(Self {
             name: table.name,
             place,
             timeout: table.timeout,
-            max_requests: table.max_requests.unwrap_or(usual_requests),
+            max_requests: table.max_requests.unwrap_or(default_requests),
             per_second: table.per_second,
             stops_at_dead: table.stops_at_dead,
         })
@@ -154,7 +170,7 @@ impl TargetTable {
                 if !is_http =>
             {
                 if !is_valid_name(name) {
-                    return Err(format!("{name:?} cannot be the name of a queue or topic"));
+                    return Err(format!("the queue or topic name {name:?} {NAME_RULE}"));
                 }
                 let place = if self.queue.is_some() { Place::Queue } else { Place::Topic };
                 Ok(place(endpoint.clone(), name.clone()))
@@ -162,28 +178,31 @@ impl TargetTable {
             (None, None, Some(url), None) => Ok(Place::Http(Box::new(self.http(url)?))),
             _ => Err(
                 "write queue and endpoint, or topic and endpoint, or url; method, headers, token, \
-                      signing_keys and ca go with url"
+                      signing_keys and ca require url"
                     .into(),
             ),
         }
     }
 
     fn http(&self, url: &SecretString) -> Result<HttpPlace, String> {
-        // Neither URL nor value is shown: both can be secret.
+        // Errors omit the URL and the header values, which may be secret.
         let url = Url::parse(url.expose_secret()).map_err(|error| format!("url: {error}"))?;
         if !matches!(url.scheme(), "http" | "https") || url.host_str().is_none() {
-            return Err("url: it must begin with https:// or http://, and a host".into());
+            return Err("url: expected an http:// or https:// URL with a host".into());
         }
-        let method = self.method.as_deref().unwrap_or("POST");
-        let method = ["POST", "PUT", "PATCH"].into_iter().find(|known| *known == method);
-        let method = method.ok_or("method: it must be POST, PUT or PATCH")?;
+        let method = self.method.as_deref().unwrap_or(METHODS[0]);
+        if !METHODS.contains(&method) {
+            return Err("method: must be POST, PUT or PATCH".into());
+        }
         let mut headers = HeaderMap::new();
         let bearer = self.token.as_ref().map(|token| format!("Bearer {}", token.expose_secret()));
-        let given = self.headers.iter().map(|(name, value)| (name.as_str(), value.expose_secret()));
-        for (name, value) in given.chain(bearer.as_deref().map(|bearer| ("authorization", bearer)))
+        let configured =
+            self.headers.iter().map(|(name, value)| (name.as_str(), value.expose_secret()));
+        for (name, value) in
+            configured.chain(bearer.as_deref().map(|bearer| ("authorization", bearer)))
         {
-            if OWN_HEADERS.contains(&name.to_ascii_lowercase().as_str()) {
-                return Err(format!("headers: {name} is set for each message; remove it"));
+            if RESERVED_HEADERS.contains(&name.to_ascii_lowercase().as_str()) {
+                return Err(format!("headers: {name} is set by hapax; remove it"));
             }
             let (name, value) = secret_header(name, value)?;
             headers.insert(name, value);
@@ -192,20 +211,20 @@ impl TargetTable {
         let signing_keys = keys.collect::<Option<Vec<_>>>();
         Ok(HttpPlace {
             url,
-            method: Method::from_bytes(method.as_bytes()).expect("it is one of three"),
+            method: Method::from_bytes(method.as_bytes()).expect("the method was validated"),
             headers,
             signing_keys: signing_keys
-                .ok_or("signing_keys: a key is whsec_ and Base64 of 24 to 64 bytes")?,
+                .ok_or("signing_keys: expected whsec_ followed by 24 to 64 bytes in Base64")?,
             authority: self.ca.as_deref().map(read_certificates).transpose()?.unwrap_or_default(),
         })
     }
 }
 
 fn read_certificates(file: &std::path::Path) -> Result<Vec<Certificate>, String> {
-    let refuse = |reason: String| format!("ca: {}: {reason}", file.display());
-    let pem = crate::input::read_bytes(file).map_err(|error| refuse(error.to_string()))?;
+    let invalid = |reason: String| format!("ca: {}: {reason}", file.display());
+    let pem = crate::input::read_bytes(file).map_err(|error| invalid(error.to_string()))?;
     match Certificate::from_pem_bundle(&pem) {
         Ok(certificates) if !certificates.is_empty() => Ok(certificates),
-        _ => Err(refuse("there is no certificate in it (PEM)".into())),
+        _ => Err(invalid("the file contains no PEM certificate".into())),
     }
 }

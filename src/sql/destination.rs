@@ -43,25 +43,23 @@ pub enum Destination {
 pub enum Role {
     /// Nothing, except that COALESCE, CASE and the like may choose it, or an interval shift it.
     Value,
-    /// It is added, subtracted, negated or passed to ABS, or compared with a sum.
+    /// The value is added, subtracted, negated or passed to ABS, or compared with a sum.
     Term,
-    /// It is part of a product or quotient, or the argument of a rounding function. What is
+    /// The value is part of a product or quotient, or the argument of a rounding function. What is
     /// rounded has [`Destination::Number`].
     Factor,
-    /// It passes through a string function, or is a LIKE pattern.
+    /// The value passes through a string function, or is a LIKE pattern.
     Concatenated,
 }
 
 /// One occurrence of a parameter.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Use {
-    /// Where the value goes.
     pub destination: Destination,
-    /// How it gets there.
     pub role: Role,
-    /// Whether it is inserted, assigned or passed to a procedure, as opposed to compared.
+    /// Whether the value is inserted, assigned or passed to a procedure, as opposed to compared.
     pub is_stored: bool,
-    /// Whether it is compared by order, as with `<` or BETWEEN.
+    /// Whether the value is compared by order, as with `<` or BETWEEN.
     pub is_range: bool,
     /// Whether the statement may replace the value first, as with NULLIF or CASE.
     pub is_conditional: bool,
@@ -172,7 +170,8 @@ fn collect(expr: &Expr, path: (Role, bool), scope: &Scope, found: &mut Vec<Opera
                         .for_each(|argument| collect(argument, path, scope, found));
                     return found[first..].iter_mut().for_each(|operand| operand.is_clamped = true);
                 }
-                // The statement may remove what the column cannot store; the server checks the result.
+                // The statement may remove what the column cannot store; the server checks the
+                // result.
                 "replace" | "regexp_replace" if role == Role::Value => {
                     (at(&[2]), Role::Concatenated, false)
                 }

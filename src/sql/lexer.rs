@@ -1,14 +1,23 @@
 //! Splits SQL into tokens by the lexical rules of its database. Unknown syntax passes through.
 
-/// The SQL dialect of a database.
+use sqlparser::dialect::{self, MySqlDialect, PostgreSqlDialect, SQLiteDialect};
+
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Dialect {
-    /// PostgreSQL.
     Postgres,
     /// MySQL and MariaDB, without `ANSI_QUOTES` and `NO_BACKSLASH_ESCAPES`.
     Mysql,
-    /// SQLite.
     Sqlite,
+}
+
+impl Dialect {
+    pub(crate) fn grammar(self) -> &'static dyn dialect::Dialect {
+        match self {
+            Self::Postgres => &PostgreSqlDialect {},
+            Self::Mysql => &MySqlDialect {},
+            Self::Sqlite => &SQLiteDialect {},
+        }
+    }
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -2,7 +2,7 @@
 //! syntax that it lacks is replaced by syntax with the same data flow. The result never runs.
 
 use sqlparser::ast;
-use sqlparser::dialect::{self, MySqlDialect, PostgreSqlDialect, SQLiteDialect};
+use sqlparser::dialect::{self, PostgreSqlDialect};
 use sqlparser::parser::{Parser, ParserError};
 use sqlparser::tokenizer::{Token as ParserToken, Tokenizer};
 
@@ -56,11 +56,7 @@ const SQLITE: Rewrites = &[
 ];
 
 pub fn parse(tokens: &[Token], dialect: Dialect) -> Result<ast::Statement, ParserError> {
-    let grammar: &dyn dialect::Dialect = match dialect {
-        Dialect::Postgres => &PostgreSqlDialect {},
-        Dialect::Mysql => &MySqlDialect {},
-        Dialect::Sqlite => &SQLiteDialect {},
-    };
+    let grammar = dialect.grammar();
     let (mut output, mut at, mut parameters) = (Vec::new(), 0, 0);
     while let Some(token) = tokens.get(at) {
         let rewritten = rewrite(tokens, at, dialect);

@@ -219,7 +219,8 @@ impl<'a> Finder<'a> {
     fn evaluate(&mut self, expr: &Expr) -> Vec<Cause> {
         let causes = self.causes(expr);
         let calculated = causes.iter().filter(|it| it.is_calculated).map(|it| it.index);
-        // `CAST(:cents AS DECIMAL) / 100` loses no stored value, and is how to keep a NULL on purpose.
+        // `CAST(:cents AS DECIMAL) / 100` loses no stored value, and is how to keep a NULL on
+        // purpose.
         let calculated = calculated.filter(|at| self.operands.contains(at) || has_column(expr));
         self.found.extend(calculated.filter(|at| !self.required.contains(&self.names[*at])));
         causes

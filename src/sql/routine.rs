@@ -9,13 +9,12 @@ use super::lexer::{Dialect, Kind, Token, contains, find, starts_with, tokenize};
 /// What a procedure does that matters to the transaction and session that call it.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Routine {
-    /// The statements in it that end a transaction.
+    /// The statements that end a transaction.
     pub transaction_control: BTreeSet<&'static str>,
-    /// Its session variables, in lowercase and with the `@`.
+    /// The session variables, in lowercase and with the `@`.
     pub variables: BTreeSet<String>,
-    /// The procedures that it calls.
     pub calls: Vec<Table>,
-    /// Whether it runs SQL that it builds at run time.
+    /// Whether the procedure runs SQL built at run time.
     pub has_dynamic_sql: bool,
 }
 

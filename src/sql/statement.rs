@@ -11,25 +11,24 @@ use super::{routine, schema};
 /// Why a statement is refused.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum StatementError {
-    /// It has only white space and comments.
+    /// The statement has only whitespace and comments.
     #[error("the statement is empty")]
     Empty,
     /// A second statement follows.
-    #[error("it holds more than one statement; write a list: sql = [\"…\", \"…\"]")]
+    #[error("the string has more than one statement; write a list: sql = [\"…\", \"…\"]")]
     SeveralStatements,
     /// A string, quoted name or comment does not end.
     #[error("{0} is not closed")]
     Unclosed(&'static str),
-    /// It has a positional parameter.
     #[error("{0:?} is a positional parameter; write named ones, like :account_id")]
     Positional(String),
-    /// It would end or change the transaction that hapax runs it in, or outlive the event.
+    /// The statement would end or change the event's transaction, or outlive the event.
     #[error(
         "a statement cannot begin with {0}: hapax runs it in its own transaction; INSERT, UPDATE, \
          DELETE, REPLACE, MERGE, SELECT, WITH, VALUES, CALL and DO can begin one"
     )]
     Beginning(String),
-    /// It uses a variable that keeps its value from one event to the next.
+    /// A session variable keeps its value from one event to the next.
     #[error(
         "@{0} belongs to the session, so an event would see the previous event's value; use a \
          subquery, or a procedure with a local variable"
@@ -84,7 +83,7 @@ pub struct Statement {
     pieces: Vec<Piece>,
     dialect: Dialect,
     verb: Verb,
-    /// Without trivia.
+    /// Excludes whitespace and comments.
     pub(super) tokens: Arc<[Token]>,
     pub(super) analysis: Arc<Analysis>,
 }
@@ -100,9 +99,6 @@ impl Eq for Statement {}
 impl Statement {
     /// Finds the parameters of one statement and analyses it. A parameter name may have several
     /// parts, as in `:customer.id`. Unknown syntax is not an error: see [`Self::parse_error`].
-    ///
-    /// # Errors
-    /// See [`StatementError`].
     pub fn parse(sql: &str, dialect: Dialect) -> Result<Self, StatementError> {
         let mut tokens = tokenize(sql.trim(), dialect).map_err(StatementError::Unclosed)?;
         let end = find(&tokens, ";").next().unwrap_or(tokens.len());
@@ -128,6 +124,7 @@ impl Statement {
     }
 
     /// The parameters in order, once per occurrence.
+    // RENAME named parameter_names
     pub fn named(&self) -> impl Iterator<Item = &str> {
         self.pieces.iter().filter_map(Piece::parameter)
     }
@@ -147,12 +144,12 @@ impl Statement {
         self.sql(|_| indexes.next().map(&mut replace).unwrap_or_default())
     }
 
-    /// Whether it has a SELECT, or a VALUES list in parentheses.
+    /// Whether the statement has a SELECT, or a VALUES list in parentheses.
     pub fn contains_query(&self) -> bool {
         self.tokens.iter().any(|token| token.is("SELECT") || token.depth > 0 && token.is("VALUES"))
     }
 
-    /// Whether it has a division, whose result depends on the types of the operands.
+    /// Whether the statement has a division, whose result depends on the types of the operands.
     pub fn divides(&self) -> bool {
         self.tokens.iter().any(|token| token.is("/|%"))
     }
@@ -162,12 +159,13 @@ impl Statement {
         self.verb
     }
 
-    /// Whether it is a query or has a RETURNING clause.
+    /// Whether the statement is a query or has a RETURNING clause.
     pub fn returns_rows(&self) -> bool {
         self.verb == Verb::Query || self.has_clause("RETURNING")
     }
 
-    /// Whether it runs once for a whole batch.
+    /// Whether the statement runs once for a whole batch.
+    // RENAME is_of_batch uses_batch
     pub fn is_of_batch(&self) -> bool {
         self.named().any(|name| name == BATCH)
     }
@@ -188,20 +186,22 @@ impl Statement {
         starts_with(&self.tokens, word)
     }
 
-    /// Whether it names something in a schema, as in `schema.table`.
+    /// Whether the statement names something in a schema, as in `schema.table`.
     pub fn names_schema(&self, schema: &str) -> bool {
         tokenize(&self.sql(|_| "NULL".into()), self.dialect)
             .is_ok_and(|tokens| schema::is_in_tokens(tokens, schema))
     }
 
-    /// Whether it updates rows from a batch without aggregating it. An UPDATE changes a row once,
-    /// so all but one of the events for that row would be lost.
+    /// Whether the statement updates rows from a batch without aggregating it. An UPDATE changes a
+    /// row once, so all but one of the events for that row would be lost.
+    // RENAME updates_once_for_many has_ungrouped_batch_update
     pub fn updates_once_for_many(&self) -> bool {
         self.is_of_batch() && self.analysis.has_ungrouped_update
     }
 
     /// Whether MySQL's row count differs from the number of rows written: it counts a replaced or
     /// upserted row twice, and reports nothing with RETURNING.
+    // RENAME counts_otherwise has_unreliable_mysql_row_count
     pub fn counts_otherwise(&self) -> bool {
         self.begins_with("REPLACE")
             || self.has_clause("ON DUPLICATE KEY")
@@ -241,7 +241,7 @@ impl Statement {
         strings.filter(|it| it.text.starts_with('"')).map(|it| it.text.clone()).collect()
     }
 
-    /// How each entry of [`Self::named`] is used, where that is known.
+    /// How each entry of `parameter_names` is used, where that is known.
     pub fn uses(&self) -> &[Option<Use>] {
         &self.analysis.uses
     }

@@ -1,14 +1,14 @@
 //! The value of `:batch`.
 
-use crate::applier::RawEvent;
+use crate::applier::event::RawEvent;
 use crate::applier::parameter::OF_THE_EVENT;
 use crate::applier::time::Storage;
-use crate::event::json::{Json, Node};
+use crate::event::json::{Json, Node, quote};
 use crate::sql::BATCH;
 use crate::store::{ErrorClass, Failure};
 
-/// The events as a JSON array of their payloads, each with its own `event_id`, `event_type`, `occurred_at` and
-/// `message_id`, whatever the payload has by these names.
+/// Builds a JSON array of the payloads. Each gets the event's `event_id`, `event_type`,
+/// `occurred_at` and `message_id`, which replace payload fields with those names.
 pub fn batch(
     events: &[RawEvent<'_>],
     payloads: &[Json<'_>],
@@ -23,20 +23,19 @@ pub fn batch(
             return Err(Failure { event: *event, class: ErrorClass::Never, reason });
         };
         let time = context.occurred_at.map(|time| storage.batch_text(time));
-        let added = [
+        let metadata = [
             ("event_id", Some(context.event_id)),
             ("event_type", Some(context.event_type)),
             ("occurred_at", time.as_deref()),
             ("message_id", Some(context.message_id)),
         ];
-        let quoted = |text: &str| serde_json::to_string(text).expect("text can be written");
-        let added = added
+        let metadata = metadata
             .into_iter()
-            .map(|(name, value)| format!("\"{name}\":{}", value.map_or("null".to_owned(), quoted)));
-        let own = members.iter().filter(|(name, _)| !OF_THE_EVENT.contains(&name.as_ref()));
-        let own = own.map(|(name, value)| format!("{}:{}", quoted(name), value.text));
+            .map(|(name, value)| format!("\"{name}\":{}", value.map_or("null".to_owned(), quote)));
+        let fields = members.iter().filter(|(name, _)| !OF_THE_EVENT.contains(&name.as_ref()));
+        let fields = fields.map(|(name, value)| format!("{}:{}", quote(name), value.text));
         text.push_str(if text.len() == 1 { "{" } else { ",{" });
-        text.push_str(&added.chain(own).collect::<Vec<_>>().join(","));
+        text.push_str(&metadata.chain(fields).collect::<Vec<_>>().join(","));
         text.push('}');
     }
     text.push(']');

@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 use std::sync::Mutex;
 
+use super::definition::{DeclaredApplier, KeyPosition, statement_key};
 use super::spec::{
     DeclaredApplierError, DeclaredApplierSpec, Rows, RowsOf, StatementSpec, StatementsSpec,
 };
-use super::{DeclaredApplier, KeyPosition, statement_key};
 use crate::applier::emit::{Emit, EmitSpec};
 use crate::applier::input::DeclaredStep;
 use crate::applier::parameter::{OF_THE_EVENT, ParameterSpec};
@@ -16,18 +16,14 @@ use crate::store::{Kind, Step};
 
 type Parameters = BTreeMap<String, ParameterSpec>;
 
-fn refuse(key: &str, reason: impl Into<String>) -> DeclaredApplierError {
+fn invalid(key: &str, reason: impl Into<String>) -> DeclaredApplierError {
     DeclaredApplierError { key: key.to_owned(), reason: reason.into() }
 }
 
 impl DeclaredApplier {
-    /// Parses the statements in the dialect of `database`.
-    ///
-    /// # Errors
-    /// A statement is invalid, or a setting does not match the statements.
     pub fn new(spec: DeclaredApplierSpec, database: &Kind) -> Result<Self, DeclaredApplierError> {
         if spec.event_type.is_empty() {
-            return Err(refuse("event_type", "it is empty"));
+            return Err(invalid("event_type", "must not be empty"));
         }
         let steps = steps(spec.sql, spec.rows, &spec.parameters, database)?;
         let has_calls = steps.iter().any(|it| it.step.statement.verb() == Verb::Call);
@@ -43,7 +39,7 @@ impl DeclaredApplier {
         for (name, parameter) in &spec.parameters {
             applier
                 .check_parameter(name, parameter)
-                .map_err(|reason| refuse(&format!("parameters.{name}"), reason))?;
+                .map_err(|reason| invalid(&format!("parameters.{name}"), reason))?;
         }
         Ok(applier)
     }
@@ -53,16 +49,14 @@ impl DeclaredApplier {
         let is_optional_time = name == "occurred_at" && *spec == only_optional;
         if OF_THE_EVENT.contains(&name) && spec.pointer.is_none() && !is_optional_time {
             return Err(format!(
-                "it is the event's own value and takes no settings; to use the payload field of \
-                 that name, add pointer = \"/{name}\""
+                "this parameter is event metadata and takes no settings; to use the payload field \
+                 of that name, add pointer = \"/{name}\""
             ));
         }
         let inputs = self.steps.iter().flat_map(DeclaredStep::all_inputs).map(|input| &input.name);
-        let sent = self.emits.iter().flat_map(Emit::parameters).map(|(name, _)| name);
-        if !inputs.chain(sent).any(|used| used == name) {
-            return Err(
-                "no statement uses it; remove it, or write it as :name in a statement".into()
-            );
+        let emitted = self.emits.iter().flat_map(Emit::parameters).map(|(name, _)| name);
+        if !inputs.chain(emitted).any(|used| used == name) {
+            return Err(format!("no statement uses this parameter; remove it, or use :{name}"));
         }
         if spec.optional && self.statements().any(|statement| statement.null_propagates(name)) {
             return Err(format!(
@@ -94,7 +88,7 @@ fn steps(
         let key = statement_key(index, specs.len());
         let (StatementSpec::Text(sql) | StatementSpec::Table { sql, .. }) = spec;
         let statement = Statement::parse(sql, database.dialect)
-            .map_err(|error| refuse(&key, error.to_string()))?;
+            .map_err(|error| invalid(&key, error.to_string()))?;
         // In a list, the applier's `rows` covers the statements whose rows can be counted.
         let inherited =
             default_rows.filter(|rows| check(&statement, Some(*rows), database).is_ok());
@@ -105,21 +99,18 @@ fn steps(
                 (rows.or(inherited), for_each.as_deref())
             }
         };
-        check(&statement, rows, database).map_err(|reason| refuse(&key, reason))?;
+        check(&statement, rows, database).map_err(|reason| invalid(&key, reason))?;
         let array = for_each.map(|text| array_name(text, &statement, database)).transpose();
-        let array = array.map_err(|reason| refuse(&format!("{key}.for_each"), reason))?;
+        let array = array.map_err(|reason| invalid(&format!("{key}.for_each"), reason))?;
         let rows = rows.map(|rows| if let Rows::Number(rows) = rows { rows } else { 1 });
         let step = Step { statement, rows, number: index + 1, repeats: array.is_some() };
         steps.push(DeclaredStep::new(step, array, parameters));
     }
     if steps.is_empty() {
-        return Err(refuse("sql", "there is no statement"));
+        return Err(invalid("sql", "there is no statement"));
     }
     if default_rows.is_some() && steps.iter().all(|it| it.step.rows.is_none()) {
-        return Err(refuse(
-            "rows",
-            "no statement of the list can have this number of rows; remove it",
-        ));
+        return Err(invalid("rows", "does not apply to any statement in the list; remove it"));
     }
     Ok(steps)
 }
@@ -153,45 +144,45 @@ fn emits(
     let mut emits: Vec<Emit> = Vec::new();
     for (index, spec) in specs.into_iter().enumerate() {
         let mut emit = Emit::new(spec, parameters, database)
-            .map_err(|(key, reason)| refuse(&format!("emit[{index}].{key}"), reason))?;
+            .map_err(|(key, reason)| invalid(&format!("emit[{index}].{key}"), reason))?;
         let previous = emits.iter().rfind(|other| other.target == emit.target);
-        emit.place = previous.map_or(0, |previous| previous.place + 1);
+        emit.position = previous.map_or(0, |previous| previous.position + 1);
         emits.push(emit);
     }
     Ok(emits)
 }
 
-/// What is wrong with a statement and the rows that it must change.
+/// Validates a statement together with its expected row count.
 fn check(statement: &Statement, rows: Option<Rows>, database: &Kind) -> Result<(), String> {
     if rows.is_some() && database.counts_upserts_twice && statement.counts_otherwise() {
-        return Err("MySQL and MariaDB count a row that was there already as two, and none of a statement that returns rows; \
-                    leave `rows` out, the statement has its row in any case"
-            .into());
+        let reason = "MySQL and MariaDB count an upserted or replaced row twice, and report no \
+                      count with RETURNING; remove `rows` from this statement";
+        return Err(reason.into());
     }
     if statement.is_of_batch() {
         if let Some(name) = statement.named().find(|name| *name != BATCH) {
             return Err(format!(
-                "it runs once for all events of :{BATCH}, so there is no single :{name}; read it from the \
-                 elements of :{BATCH}"
+                "a statement with :{BATCH} runs once per batch and cannot use :{name}; read the \
+                 field from the elements of :{BATCH}"
             ));
         }
         if let Some(Rows::Number(_)) = rows {
-            let reason = "it runs once for a batch of any size; rows = \"events\" demands as many rows as the \
-                          batch has events";
+            let reason = "a statement with :batch cannot have a fixed row count; use \
+                          rows = \"events\" to require one row per event";
             return Err(reason.into());
         }
         if statement.updates_once_for_many() {
-            let reason = "an UPDATE changes a row once, however many events of :batch are for it, and the others \
-                          would be lost; sum them up by row with GROUP BY";
+            let reason = "an UPDATE changes a row once, so further events in :batch for that row \
+                          would be lost; aggregate the events with GROUP BY";
             return Err(reason.into());
         }
     } else if let Some(Rows::Of(RowsOf::Events)) = rows {
-        return Err(format!("rows = \"events\" goes with :{BATCH}; write a number of rows"));
+        return Err(format!("rows = \"events\" requires :{BATCH}; use a number instead"));
     }
     match statement.verb() {
         Verb::Query | Verb::Call if rows.is_some() => Err(
-            "rows counts changed rows, and this statement is no INSERT, UPDATE, DELETE, REPLACE or MERGE; say \
-             it for the others: { sql = \"…\", rows = 1 }"
+            "rows counts changed rows, so the outermost statement must be INSERT, UPDATE, DELETE, \
+             REPLACE or MERGE; remove rows from this statement"
                 .into(),
         ),
         _ => Ok(()),

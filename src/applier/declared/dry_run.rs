@@ -2,22 +2,21 @@
 
 use diesel::result::QueryResult;
 
-use super::DeclaredApplier;
 use super::batch::batch;
-use crate::applier::RawEvent;
+use super::definition::DeclaredApplier;
+use crate::applier::event::RawEvent;
 use crate::applier::input::DeclaredStep;
 use crate::applier::prepared::Part;
 use crate::event::json::Json;
 use crate::store::{DbConnection, Emission, ErrorClass, Shown, Step, StepValues, Target, Value};
 
-/// What an applier does with one event.
 #[derive(Default)]
+// RENAME Trial DryRunReport
 pub struct Trial {
-    /// Each parameter: its name, where it comes from, its value, and the type as which a statement takes it.
+    /// The name, source field, value and SQL type of each parameter.
     pub parameters: Vec<(String, String, String, String)>,
-    /// What each statement did, up to the first that failed: what that means, and why.
+    /// The result of each statement, up to and including the first failure.
     pub statements: Vec<Result<Shown, (ErrorClass, String)>>,
-    /// What the event sends.
     pub messages: Vec<Emission>,
 }
 

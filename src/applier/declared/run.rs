@@ -5,9 +5,11 @@ use std::sync::{Arc, MutexGuard, PoisonError};
 use diesel::result::QueryResult;
 
 use super::batch::batch;
-use super::{DeclaredApplier, PreparedApplier};
+use super::definition::{DeclaredApplier, PreparedApplier};
+use crate::applier::error::{Cause, Error};
+use crate::applier::event::RawEvent;
 use crate::applier::prepared::{Part, Prepared};
-use crate::applier::{AnyApplier, Cause, Error, RawEvent};
+use crate::applier::registry::AnyApplier;
 use crate::event::json::Json;
 use crate::store::{DbConnection, ErrorClass, Failure, Step, StepValues, Value};
 

@@ -4,7 +4,8 @@ use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 
 use super::section::{NO_SPAN, Report, Section, Value, array, string, table};
-use crate::config::document::{Problem, each};
+use crate::config::document::walk;
+use crate::config::error::Problem;
 
 const TOP_LEVEL_VALUES: &[&str] = &["consumer", "drain_timeout_seconds"];
 const TABLES: &[&str] = &[
@@ -86,7 +87,7 @@ impl Override {
         let parsed = parsed.filter(|value| !is_string || value.get_ref().is_str());
         let Some(mut value) = parsed else { return string(NO_SPAN, &self.text) };
         // The parser's spans refer to the variable, not to the file.
-        each("", &mut value, &mut |_, part| *part = Spanned::new(NO_SPAN, part.get_ref().clone()));
+        walk("", &mut value, &mut |_, part| *part = Spanned::new(NO_SPAN, part.get_ref().clone()));
         value
     }
 

@@ -8,7 +8,7 @@ use url::Url;
 use super::applier;
 use super::section::{NO_SPAN, Section, array, string, table};
 use super::settings::Settings;
-use crate::config::Supervision;
+use crate::config::sections::Supervision;
 use crate::store::DatabaseUrl;
 
 const STILL_APPLIED: &str = "deprecated; it still takes effect, but has no current equivalent";

@@ -12,7 +12,8 @@ mod sql;
 
 use toml::de::{DeTable, DeValue};
 
-use super::document::{Document, Problem};
+use super::document::Document;
+use super::error::Problem;
 use section::{Report, Section};
 
 pub use environment::Override;

@@ -5,7 +5,7 @@ use std::ops::{Range, RangeInclusive};
 use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 
-use crate::config::document::Problem;
+use crate::config::error::Problem;
 
 pub type Value<'t> = Spanned<DeValue<'t>>;
 

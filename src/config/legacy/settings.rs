@@ -5,8 +5,9 @@ use std::time::Duration;
 use url::Url;
 
 use crate::cmq::CredentialSource;
-use crate::config::document::LegacyOptions;
-use crate::config::{Config, Supervision};
+use crate::config::error::LegacyOptions;
+use crate::config::model::Config;
+use crate::config::sections::Supervision;
 
 #[derive(Default)]
 pub struct Settings {

@@ -7,7 +7,6 @@
 use std::collections::BTreeSet;
 use std::ops::Range;
 
-use sqlparser::dialect::{MySqlDialect, PostgreSqlDialect, SQLiteDialect};
 use sqlparser::tokenizer::{Location, Token, Tokenizer};
 
 use crate::sql::Dialect;
@@ -160,7 +159,7 @@ impl Rewriter {
             }
         }
         if edits.is_empty() {
-            return Err("it does not read the rowset; write FROM batch or JOIN batch".into());
+            return Err("batch_sql does not read the batch; write FROM batch or JOIN batch".into());
         }
         Ok(edits)
     }
@@ -230,12 +229,7 @@ fn tokenize(sql: &str, dialect: Dialect) -> Result<Vec<Located>, String> {
         let found = line.and_then(|line| line.get((column as usize).saturating_sub(1)));
         found.copied().unwrap_or(sql.len())
     };
-    let syntax: &dyn sqlparser::dialect::Dialect = match dialect {
-        Dialect::Sqlite => &SQLiteDialect {},
-        Dialect::Postgres => &PostgreSqlDialect {},
-        Dialect::Mysql => &MySqlDialect {},
-    };
-    let tokens = Tokenizer::new(syntax, sql)
+    let tokens = Tokenizer::new(dialect.grammar(), sql)
         .tokenize_with_location()
         .map_err(|error| format!("the SQL cannot be tokenized: {error}"))?;
     let tokens = tokens.into_iter().filter(|one| !matches!(one.token, Token::Whitespace(_)));

@@ -5,10 +5,11 @@ use std::borrow::Cow;
 use encoding_rs::{Encoding, UTF_8};
 use serde::Deserialize;
 
-use crate::event::Malformed;
+use crate::event::malformed::Malformed;
 
 /// A character encoding, named by a WHATWG label such as `gbk`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(with = "String"))]
 #[serde(try_from = "String")]
 pub struct Charset(&'static Encoding);
 

@@ -4,7 +4,7 @@ use serde_json::{Map, Value};
 
 use super::charset::{Charset, strip_bom};
 use super::fields::append;
-use crate::event::Malformed;
+use crate::event::malformed::Malformed;
 use crate::support::urlencoded;
 
 /// Whether `body` starts with `name=`, where the `=` is not Base64 padding.

@@ -6,6 +6,7 @@ use super::{charset, form};
 
 /// The syntax of message bodies.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema, serde::Serialize))]
 #[serde(rename_all = "lowercase")]
 pub enum Format {
     /// JSON.

@@ -1,6 +1,6 @@
 //! The size limit of decoded messages.
 
-use crate::event::Malformed;
+use crate::event::malformed::Malformed;
 
 /// Maximum size of a message after each decoding step: four times the largest CMQ message.
 pub const MAX_DECODED_BYTES: usize = 4 << 20;

@@ -14,7 +14,7 @@ pub use charset::Charset;
 pub use format::Format;
 pub use limit::{MAX_DECODED_BYTES, check_size};
 
-use super::Malformed;
+use super::malformed::Malformed;
 
 /// The body as JSON text. The syntax of a JSON body is left for the caller's parser to check.
 ///

@@ -12,7 +12,7 @@ use flate2::read::MultiGzDecoder;
 use super::charset::strip_bom;
 use super::format::Format;
 use super::limit::{MAX_DECODED_BYTES, check_size};
-use crate::event::Malformed;
+use crate::event::malformed::Malformed;
 
 const GZIP_MAGIC: &[u8] = &[0x1f, 0x8b];
 const ANY_PADDING: GeneralPurposeConfig =

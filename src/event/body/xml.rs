@@ -11,8 +11,8 @@ use serde_json::{Map, Value};
 
 use super::charset::Charset;
 use super::fields::append;
-use crate::event::Malformed;
 use crate::event::json::MAX_DEPTH;
+use crate::event::malformed::Malformed;
 
 /// Each level of XML can become two levels of JSON: an array and an object.
 const MAX_XML_DEPTH: usize = MAX_DEPTH / 2;

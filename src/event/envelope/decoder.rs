@@ -4,7 +4,7 @@ use std::fmt;
 use std::panic::{AssertUnwindSafe, RefUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
-use crate::event::Malformed;
+use crate::event::malformed::Malformed;
 
 type Decode = dyn Fn(&[u8]) -> Result<Vec<u8>, String> + Send + Sync + RefUnwindSafe;
 

@@ -4,7 +4,8 @@ use std::borrow::Cow;
 
 use crate::event::body::{self, Charset, Format, check_size};
 use crate::event::json::{self, Node};
-use crate::event::{Malformed, Pointer};
+use crate::event::malformed::Malformed;
+use crate::event::pointer::Pointer;
 
 /// Decodes the fields at `pointers`, in order. A field that is missing, empty or not a string is
 /// left unchanged, so decoding twice gives the same result as decoding once.

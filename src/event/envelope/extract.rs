@@ -4,10 +4,13 @@ use chrono::{DateTime, Utc};
 
 use super::selector::{Field, Scope, Selector, Selectors};
 use super::settings::{EmptyIdParts, Preset, Settings};
+use crate::event::decoded::{Event, MAX_EVENT_ID_BYTES, MAX_EVENT_TYPE_BYTES};
+use crate::event::digest::Digest;
 use crate::event::json::{self, Json, Node, quote};
-use crate::event::{
-    Digest, Event, MAX_EVENT_ID_BYTES, MAX_EVENT_TYPE_BYTES, Malformed, Payload, Zone, read_time,
-};
+use crate::event::malformed::Malformed;
+use crate::event::payload::Payload;
+use crate::event::timestamp::read_time;
+use crate::event::zone::Zone;
 
 /// Marks the id of a message that arrived without one.
 pub const PLACEHOLDER_ID_PREFIX: &str = "no-msgId:";
@@ -174,18 +177,18 @@ fn text_of(selector: &Selector, scope: Scope<'_>) -> Result<String, Malformed> {
     }
 }
 
-/// What CloudEvents 1.0 demands beyond the pointers.
+/// Checks the attributes that CloudEvents 1.0 requires.
 fn check_cloudevents(json: &Json<'_>) -> Result<(), Malformed> {
     if json.member("specversion").and_then(Json::as_str) != Some("1.0") {
         return Err(Malformed::new("not a CloudEvent: /specversion is not \"1.0\""));
     }
     for name in ["id", "source"] {
         if json.member(name).and_then(Json::as_str).is_none_or(str::is_empty) {
-            return Err(Malformed::new(format!("not a CloudEvent: /{name} is not a text")));
+            return Err(Malformed(format!("not a CloudEvent: /{name} must be a non-empty string")));
         }
     }
     match (json.member("data"), json.member("data_base64")) {
-        (Some(_), Some(_)) => Err(Malformed::new("a CloudEvent with both data and data_base64")),
+        (Some(_), Some(_)) => Err(Malformed::new("the CloudEvent has both data and data_base64")),
         _ => Ok(()),
     }
 }
@@ -201,8 +204,8 @@ pub(crate) fn check_key(what: &str, text: &str, max_bytes: usize) -> Result<(), 
             text.len()
         )));
     }
-    match text.contains('\0') {
-        true => Err(Malformed::new(format!("the {what} contains NUL"))),
-        false => Ok(()),
+    if text.contains('\0') {
+        return Err(Malformed(format!("the {what} contains NUL")));
     }
+    Ok(())
 }

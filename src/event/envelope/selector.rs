@@ -6,7 +6,7 @@ use serde::{Deserialize, Deserializer, de};
 use serde_json::Value;
 
 use crate::event::json::Json;
-use crate::event::{Pointer, PointerError};
+use crate::event::pointer::{Pointer, PointerError};
 
 /// The data that an event is read from.
 #[derive(Clone, Copy)]
@@ -21,6 +21,8 @@ pub struct Scope<'a> {
 
 /// A JSON Pointer. With the prefix `..` it refers to the message that encloses a split element.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[cfg_attr(test, schemars(with = "String", extend("pattern" = r"^((\.\.)?/([^~]|~[01])*)?$")))]
 #[serde(try_from = "String")]
 pub struct Field {
     pub pointer: Pointer,
@@ -89,7 +91,20 @@ impl Selector {
 
 /// One selector or a list of them.
 #[derive(Debug, Clone, PartialEq, Eq)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[cfg_attr(test, schemars(schema_with = "selectors_schema"))]
 pub struct Selectors(pub Vec<Selector>);
+
+#[cfg(test)]
+fn selectors_schema(generator: &mut schemars::SchemaGenerator) -> schemars::Schema {
+    let one = serde_json::json!({"anyOf": [
+        generator.subschema_for::<Field>(),
+        {"const": "#"},
+        {"const": {"message_id": true}},
+        {"type": "object", "required": ["value"], "properties": {"value": {"type": "string"}}},
+    ]});
+    schemars::json_schema!({"anyOf": [one, {"type": "array", "minItems": 1, "items": one}]})
+}
 
 impl<'de> Deserialize<'de> for Selectors {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {

@@ -7,10 +7,13 @@ use serde::Deserialize;
 
 use super::selector::{Field, Selector, Selectors};
 use crate::event::body::{Charset, Format};
-use crate::event::{Pointer, TimeFormat, Zone};
+use crate::event::pointer::Pointer;
+use crate::event::timestamp::TimeFormat;
+use crate::event::zone::Zone;
 
 /// A set of defaults for the other keys.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema, serde::Serialize))]
 #[serde(rename_all = "lowercase")]
 pub enum Preset {
     /// `event_id`, `event_type`, `occurred_at` and `payload` at the top level.
@@ -22,35 +25,52 @@ pub enum Preset {
 
 /// What to do with an event whose composite id has an empty part.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "lowercase")]
 pub enum EmptyIdParts {
+    /// Hold the event as malformed.
     Hold,
+    /// Apply the event.
     Allow,
 }
 
 /// `envelope` as it is written.
 #[derive(Default, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields, default, expecting = "a table like { preset = \"cloudevents\" }")]
 pub struct Table {
     preset: Preset,
     format: Format,
+    /// The encoding of bodies that are not UTF-8, for example `gbk`.
     charset: Option<Charset>,
+    /// Fields that contain JSON as a string or in Base64.
     decode: Vec<Pointer>,
+    /// The array whose elements are events; `""` for a top-level array.
     split: Option<Pointer>,
+    /// A JSON Pointer, `{ value = "…" }`, or a list of these.
     event_type: Option<Selectors>,
+    /// A JSON Pointer, `{ message_id = true }`, or a list of these. After a change to this key,
+    /// copies of applied events get new ids and are applied again.
     event_id: Option<Selectors>,
     empty_id_parts: Option<EmptyIdParts>,
+    /// The pointer to the event's time. The field may be missing.
     occurred_at: Option<Field>,
+    /// The zone of times without an offset, in `occurred_at` and in the payload.
     time_zone: Option<Zone>,
     time_format: TimeFormat,
+    /// The pointer to the payload; `""` for the whole body or element.
     payload: Option<Field>,
+    /// Fields to add to the payload, as names with pointers.
     include: BTreeMap<String, Field>,
+    /// Payload fields that are left out of the conflict comparison.
     ignore: Vec<Pointer>,
+    /// Overrides by event type.
     by_type: BTreeMap<String, TypeTable>,
 }
 
-/// `envelope.by_type.NAME` as it is written.
+/// Where the id, time and payload of this event type are.
 #[derive(Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 struct TypeTable {
     event_id: Option<Selectors>,

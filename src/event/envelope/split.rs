@@ -5,7 +5,8 @@ use std::sync::Arc;
 use super::settings::Settings;
 use crate::event::body::Format;
 use crate::event::json::{self, Json, Node, quote};
-use crate::event::{Malformed, Pointer};
+use crate::event::malformed::Malformed;
+use crate::event::pointer::Pointer;
 
 /// Maximum number of elements in one message.
 pub const MAX_ELEMENTS: usize = 10_000;

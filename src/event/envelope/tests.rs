@@ -1,20 +1,24 @@
+use std::borrow::Cow;
 use std::io::Write;
 
 use base64::prelude::{BASE64_STANDARD, BASE64_URL_SAFE_NO_PAD, Engine};
 
-use super::*;
+use super::pipeline::{Content, Envelope, Part};
+use super::split::MAX_ELEMENTS;
+use crate::event::decoded::Event;
+use crate::event::{body, json};
 
 fn envelope(keys: &str) -> Envelope {
     format!("{{ {keys} }}").parse::<toml::Value>().unwrap().try_into().unwrap()
 }
 
-fn open(text: &str) -> Result<Event, String> {
+fn read(text: &str) -> Result<Event, String> {
     Envelope::default().read(text).map_err(|malformed| malformed.to_string())
 }
 
 #[test]
 fn a_native_body_is_an_event() {
-    let event = open(
+    let event = read(
         r#"{"event_id":"e-1","event_type":"points.awarded","extra":1,
                 "occurred_at":"2025-12-01T08:00:00+08:00","payload":{"points": 10}}"#,
     )
@@ -22,12 +26,12 @@ fn a_native_body_is_an_event() {
     assert_eq!((event.id.as_str(), event.event_type.as_str()), ("e-1", "points.awarded"));
     assert_eq!(event.occurred_at.unwrap().to_rfc3339(), "2025-12-01T00:00:00+00:00");
     assert_eq!(event.payload.as_str(), r#"{"points": 10}"#);
-    let numbered = open(r#"{"event_id":9007199254740993,"event_type":"t","payload":1}"#).unwrap();
+    let numbered = read(r#"{"event_id":9007199254740993,"event_type":"t","payload":1}"#).unwrap();
     assert_eq!(numbered.id, "9007199254740993");
 }
 
 #[test]
-fn what_is_wrong_with_a_body_is_said() {
+fn malformed_bodies_report_the_reason() {
     let id = "x".repeat(10_000);
     for (body, reason) in [
         ("", "not JSON"),
@@ -47,8 +51,8 @@ fn what_is_wrong_with_a_body_is_said() {
             "the event id is 10000 bytes long; 512 at most",
         ),
     ] {
-        let error = open(body).unwrap_err();
-        assert!(error.contains(reason), "{error:?} should say {reason:?}");
+        let error = read(body).unwrap_err();
+        assert!(error.contains(reason), "{error:?} should contain {reason:?}");
     }
 }
 
@@ -64,21 +68,21 @@ fn pointers_may_deviate_from_the_preset() {
 #[test]
 fn a_cloudevent_is_identified_by_source_and_id() {
     let envelope = envelope("preset = 'cloudevents'");
-    let open = |source: &str, id: &str, rest: &str| {
+    let read = |source: &str, id: &str, rest: &str| {
         envelope.read(&format!(
             r#"{{"specversion":"1.0","type":"t","source":"{source}","id":"{id}"{rest}}}"#
         ))
     };
-    let event = open("/shop", "1", r#","time":"2025-01-01T00:00:00Z","data":{"a":1}"#).unwrap();
+    let event = read("/shop", "1", r#","time":"2025-01-01T00:00:00Z","data":{"a":1}"#).unwrap();
     assert_eq!((event.id.as_str(), event.payload.as_str()), ("/shop 1", r#"{"a":1}"#));
     assert!(event.occurred_at.is_some());
-    assert_ne!(open("a", "b c", "").unwrap().id, open("a b", "c", "").unwrap().id);
-    assert_eq!(open("a", "b", "").unwrap().payload.as_str(), "null");
-    let text = open("a", "b", r#","data":"AA==""#).unwrap();
-    let binary = open("a", "b", r#","data_base64":"AA==""#).unwrap();
+    assert_ne!(read("a", "b c", "").unwrap().id, read("a b", "c", "").unwrap().id);
+    assert_eq!(read("a", "b", "").unwrap().payload.as_str(), "null");
+    let text = read("a", "b", r#","data":"AA==""#).unwrap();
+    let binary = read("a", "b", r#","data_base64":"AA==""#).unwrap();
     assert_ne!(text.digest, binary.digest);
-    assert!(open("", "b", "").is_err());
-    assert!(open("a", "b", r#","data":1,"data_base64":"AA==""#).is_err());
+    assert!(read("", "b", "").is_err());
+    assert!(read("a", "b", r#","data":1,"data_base64":"AA==""#).is_err());
     assert!(envelope.read(r#"{"type":"t","source":"a","id":"b"}"#).is_err());
 }
 

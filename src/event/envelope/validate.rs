@@ -2,7 +2,7 @@
 
 use super::selector::{Selector, Selectors};
 use super::settings::{Preset, Settings};
-use crate::event::Pointer;
+use crate::event::pointer::Pointer;
 
 /// A key below `envelope`, and what is wrong with it.
 pub type Finding = (String, String);
