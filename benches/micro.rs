@@ -1,4 +1,4 @@
-//! What an event costs in hapax itself, piece by piece. `cargo bench --bench micro`
+//! Microbenchmarks of hapax's CPU cost per event. Run with `cargo bench --bench micro`.
 
 use std::hint::black_box;
 
@@ -16,7 +16,7 @@ fn body(bytes: usize) -> String {
     format!("{start}{note}\"}}}}")
 }
 
-/// A BatchDeleteMessage with as many handles as it may have.
+/// Signs and encodes a full BatchDeleteMessage request.
 fn signing(criterion: &mut Criterion) {
     let mut parameters = Parameters::for_action("BatchDeleteMessage");
     parameters.push("queueName", "orders");
@@ -37,7 +37,7 @@ fn signing(criterion: &mut Criterion) {
     });
 }
 
-/// An answer with as many messages as it may have.
+/// Decodes a full BatchReceiveMessage response.
 fn decoding(criterion: &mut Criterion) {
     for bytes in BODY_BYTES {
         let message = |n: usize| {
@@ -47,14 +47,14 @@ fn decoding(criterion: &mut Criterion) {
             })
         };
         let messages: Vec<_> = (0..MAX_BATCH_MESSAGES).map(message).collect();
-        let answer = serde_json::json!({
+        let text = serde_json::json!({
             "code": 0, "message": "", "requestId": "1", "clientRequestId": 1, "msgInfoList": messages,
         });
-        let answer = answer.to_string();
-        let mut group = criterion.benchmark_group("decode an answer of 16");
+        let text = text.to_string();
+        let mut group = criterion.benchmark_group("decode a response of 16");
         group.throughput(Throughput::Elements(MAX_BATCH_MESSAGES as u64));
         group.bench_function(format!("{bytes} B each"), |bencher| {
-            bencher.iter(|| answer::received_list(black_box(answer.as_bytes())).ok().unwrap());
+            bencher.iter(|| answer::received_list(black_box(text.as_bytes())).ok().unwrap());
         });
     }
 }
@@ -63,7 +63,7 @@ fn events(criterion: &mut Criterion) {
     let envelope = Envelope::default();
     for bytes in BODY_BYTES {
         let body = body(bytes);
-        criterion.bench_function(&format!("open an event/{bytes} B"), |bencher| {
+        criterion.bench_function(&format!("parse an event/{bytes} B"), |bencher| {
             bencher.iter(|| envelope.read(black_box(&body)).ok().unwrap());
         });
         let json = json::parse(&body).ok().unwrap();
@@ -74,7 +74,7 @@ fn events(criterion: &mut Criterion) {
     }
 }
 
-/// The emulator's queue, with a backlog behind what is moved.
+/// Measures the emulator's queue with a large backlog.
 fn emulator(criterion: &mut Criterion) {
     const BACKLOG: usize = 100_000;
     let mut queue = Queue::new(Attributes::default());

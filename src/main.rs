@@ -1,6 +1,7 @@
-//! The binary `hapax`: the library's command line, with the appliers that a configuration declares.
+//! The `hapax` binary: the library's command line with only the appliers from the configuration.
 
-/// What is received on one thread is freed on another, which takes the system's allocator a fifth of all time.
+/// Messages are allocated on one thread and freed on another. With the system allocator, that
+/// takes a fifth of the CPU time.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 

@@ -1,4 +1,4 @@
-//! A server at a distance: a relay on the loopback that takes its time, without narrowing the way.
+//! A loopback TCP proxy that adds latency without limiting bandwidth.
 
 use std::io::{Read, Write};
 use std::net::{Shutdown, TcpListener, TcpStream};
@@ -9,13 +9,13 @@ use clap::Args;
 
 #[derive(Args)]
 pub struct DelayArguments {
-    /// Port on the loopback that is listened on
+    /// Loopback port to listen on
     #[arg(long)]
     listen: u16,
-    /// Port on the loopback that it leads to
+    /// Loopback port to forward to
     #[arg(long)]
     to: u16,
-    /// What a round trip takes longer, in microseconds
+    /// Added round-trip latency in microseconds
     #[arg(long)]
     micros: u64,
 }
@@ -29,18 +29,18 @@ pub fn delay(arguments: &DelayArguments) {
             stream.set_nodelay(true).unwrap();
         }
         let (from, to) = (client.try_clone().unwrap(), server.try_clone().unwrap());
-        std::thread::spawn(move || carry(from, to, one_way));
-        std::thread::spawn(move || carry(server, client, one_way));
+        std::thread::spawn(move || forward(from, to, one_way));
+        std::thread::spawn(move || forward(server, client, one_way));
     }
 }
 
-/// Hands on what arrives, each piece after the same time.
-fn carry(mut from: TcpStream, to: TcpStream, delay: Duration) {
-    let (sender, pieces) = channel::<(Instant, Vec<u8>)>();
+/// Forwards each chunk `delay` after it was read.
+fn forward(mut from: TcpStream, to: TcpStream, delay: Duration) {
+    let (sender, chunks) = channel::<(Instant, Vec<u8>)>();
     let writer = std::thread::spawn(move || {
-        for (due, piece) in pieces {
+        for (due, chunk) in chunks {
             std::thread::sleep(due.saturating_duration_since(Instant::now()));
-            if (&to).write_all(&piece).is_err() {
+            if (&to).write_all(&chunk).is_err() {
                 break;
             }
         }

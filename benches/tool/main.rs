@@ -1,5 +1,6 @@
-//! What the benchmarks need beside hapax itself; `benches/run` calls it.
+//! Load generators and baselines used by `benches/run`.
 
+mod common;
 mod delay;
 mod one_by_one;
 mod receive;
@@ -8,7 +9,6 @@ mod send;
 mod serve;
 
 use clap::{Parser, Subcommand};
-use hapax::cmq::{Client, Credentials, Endpoint};
 
 #[derive(Parser)]
 #[command(about)]
@@ -19,17 +19,17 @@ struct Arguments {
 
 #[derive(Subcommand)]
 enum Command {
-    /// Fills a queue, or sends to it at a rate
+    /// Fill a queue, or send to it at a fixed rate
     Send(send::SendArguments),
-    /// Runs hapax with an applier in Rust, and measures how long events take
+    /// Run hapax with a Rust applier and measure event latency
     Serve(serve::ServeArguments),
-    /// Changes the database in one transaction an event, as pgbench does
+    /// Measure the baseline of one transaction per event, like pgbench
     OneByOne(one_by_one::OneByOneArguments),
-    /// Puts a server at a distance
+    /// Run a TCP proxy that adds latency
     Delay(delay::DelayArguments),
-    /// Takes messages over HTTP
+    /// Run an HTTP server that accepts outbox messages
     Receive(receive::ReceiveArguments),
-    /// Measures the round trips that a lone event needs at least
+    /// Measure the minimum latency of a single event
     RoundTrips(round_trips::RoundTripsArguments),
 }
 
@@ -42,16 +42,4 @@ fn main() {
         Command::Receive(arguments) => receive::receive(&arguments),
         Command::RoundTrips(arguments) => round_trips::round_trips(&arguments),
     }
-}
-
-/// The emulator takes any signature, so any credentials will do.
-fn client(endpoint: &str) -> Client {
-    let credentials = Credentials::new("bench".into(), "bench".to_owned().into(), None);
-    Client::new(Endpoint::parse(endpoint).unwrap(), credentials.into()).unwrap()
-}
-
-/// The value of a sorted list below which this part (0 to 1) of it lies.
-fn quantile(sorted: &[u64], part: f64) -> u64 {
-    let last = sorted.len().saturating_sub(1);
-    sorted.get((last as f64 * part).round() as usize).copied().unwrap_or_default()
 }

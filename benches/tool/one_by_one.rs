@@ -1,4 +1,4 @@
-//! The baseline where there is no pgbench: a transaction an event, on some connections.
+//! The baseline for databases without pgbench: one transaction per event, on several connections.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
@@ -12,7 +12,7 @@ use rand::Rng;
 pub struct OneByOneArguments {
     #[arg(long)]
     url: String,
-    /// Connections at the same time
+    /// Number of concurrent connections
     #[arg(long)]
     clients: usize,
     #[arg(long, default_value_t = 5)]
@@ -35,7 +35,7 @@ diesel::table! {
     }
 }
 
-/// A transaction: the claim as a plain insert, and the change.
+/// Inserts a claim and updates an account in one transaction.
 macro_rules! transaction {
     ($connection:expr, $event_id:expr, $account:expr) => {
         $connection.transaction::<_, diesel::result::Error, _>(|connection| {
@@ -52,12 +52,12 @@ macro_rules! transaction {
     };
 }
 
-/// One connection; its transactions until the time is over.
-pub fn work(url: &str, accounts: i64, client: usize, until: Instant, done: &AtomicU64) {
+/// Runs transactions on one connection until the deadline.
+pub fn run_client(url: &str, accounts: i64, client: usize, deadline: Instant, done: &AtomicU64) {
     let mut random = rand::rng();
     let mut connection = Connection::open(url);
     for number in 0_u64.. {
-        if Instant::now() > until {
+        if Instant::now() > deadline {
             break;
         }
         let event_id = format!("evt-{client}-{number}");
@@ -97,7 +97,7 @@ impl Connection {
 
     pub fn transact(&mut self, event_id: &str, account: i64) {
         let changed = match self {
-            // A transaction that begins as a reader fails when it becomes a writer beside another.
+            // A deferred transaction cannot upgrade its lock while another connection is writing.
             Self::Sqlite(connection) => connection
                 .immediate_transaction(|connection| transaction!(connection, event_id, account)),
             Self::Postgres(connection) => transaction!(connection, event_id, account),
@@ -117,7 +117,7 @@ impl Connection {
         .unwrap();
     }
 
-    /// An empty table of claims.
+    /// Recreates the claims table.
     pub fn prepare(&mut self) {
         self.execute("DROP TABLE IF EXISTS one_by_one");
         self.execute(match self {
@@ -135,11 +135,13 @@ pub fn one_by_one(arguments: &OneByOneArguments) {
     Connection::open(&arguments.url).prepare();
     let done = AtomicU64::new(0);
     let start = Instant::now();
-    let until = start + Duration::from_secs(arguments.seconds);
+    let deadline = start + Duration::from_secs(arguments.seconds);
     std::thread::scope(|scope| {
         for client in 0..arguments.clients {
             let done = &done;
-            scope.spawn(move || work(&arguments.url, arguments.accounts, client, until, done));
+            scope.spawn(move || {
+                run_client(&arguments.url, arguments.accounts, client, deadline, done)
+            });
         }
     });
     let rate = done.into_inner() as f64 / start.elapsed().as_secs_f64();

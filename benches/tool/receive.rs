@@ -1,11 +1,11 @@
-//! An HTTP interface that takes every message and does nothing with it.
+//! An HTTP server that responds 200 to every request.
 
 use actix_web::{App, HttpResponse, HttpServer, web};
 use clap::Args;
 
 #[derive(Args)]
 pub struct ReceiveArguments {
-    /// Port on the loopback
+    /// Loopback port to listen on
     #[arg(long)]
     listen: u16,
 }

@@ -1,12 +1,12 @@
-//! What a lone event cannot do without: being sent, being handed out to a poll that waits for it, and a
-//! transaction of its own.
+//! The minimum latency of a single event: one send, one delivery to a waiting long poll and one
+//! transaction.
 
 use std::time::{Duration, Instant};
 
 use clap::Args;
 
+use crate::common::quantile;
 use crate::one_by_one::Connection;
-use crate::quantile;
 
 #[derive(Args)]
 pub struct RoundTripsArguments {
@@ -27,13 +27,13 @@ pub fn round_trips(arguments: &RoundTripsArguments) {
     connection.prepare();
     let mut micros = Vec::new();
     actix::System::new().block_on(async {
-        let (sender, receiver) = (crate::client(endpoint), crate::client(endpoint));
+        let (sender, receiver) = (crate::common::client(endpoint), crate::common::client(endpoint));
         for number in 0..*count {
             let poll = actix::spawn({
                 let (receiver, queue) = (receiver.clone(), queue.clone());
                 async move { receiver.receive_message(&queue, 10).await }
             });
-            // The poll has to be there before the message.
+            // Let the poll reach the server before the message does.
             tokio::time::sleep(Duration::from_millis(20)).await;
             let start = Instant::now();
             sender.send_message(queue, "lone", 0).await.unwrap();

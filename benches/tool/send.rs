@@ -1,4 +1,4 @@
-//! Events that tell by their ids when they were sent.
+//! The load generator. With `--rate`, event ids include the send time for measuring latency.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -14,50 +14,49 @@ pub struct SendArguments {
     endpoint: String,
     #[arg(long, default_value = "orders")]
     queue: String,
-    /// How many messages
+    /// Number of messages to send
     #[arg(long)]
     messages: u64,
-    /// Number of the first event
+    /// Sequence number of the first event
     #[arg(long, default_value_t = 0)]
     first: u64,
-    /// Accounts that they are about, at random
+    /// Number of accounts to pick from at random
     #[arg(long, default_value_t = 100_000)]
     accounts: u64,
-    /// Event types, `points.awarded` and then `points.awarded.1` and so on
+    /// Number of event types: `points.awarded`, `points.awarded.1` and so on
     #[arg(long, default_value_t = 1)]
     types: u64,
-    /// How many of a hundred messages are copies of an earlier event
+    /// Percentage of messages that duplicate an earlier event
     #[arg(long, default_value_t = 0)]
     duplicates_percent: u64,
-    /// UUIDs (version 4), which are spread over an index, instead of ascending ids
+    /// Use random UUIDs, which scatter index writes, instead of ascending ids
     #[arg(long)]
     random_ids: bool,
     /// Length of a body in bytes
     #[arg(long, default_value_t = 200)]
     body_bytes: usize,
-    /// Messages a second; as fast as possible if not given
+    /// Messages per second (default: unlimited)
     #[arg(long)]
     rate: Option<f64>,
-    /// Messages a request; no more than are due are sent
+    /// Maximum number of messages per request
     #[arg(long, default_value_t = 16)]
     batch: u64,
     #[arg(long, default_value_t = 7)]
     seed: u64,
 }
 
-/// Requests at the same time.
+/// Number of concurrent requests.
 const SENDERS: usize = 4;
-/// Copies are of events at most so many messages ago.
-const COPIED_WITHIN: u64 = 1_000;
+/// A duplicate repeats one of this many preceding messages.
+const DUPLICATE_WINDOW: u64 = 1_000;
 
-/// What the next message is about.
-struct Source {
+struct Generator {
     arguments: SendArguments,
     next: AtomicU64,
 }
 
-impl Source {
-    /// The numbers of the next messages: as many as fit a request and are due.
+impl Generator {
+    /// Reserves up to one batch of message numbers that are due. `None` once all are taken.
     fn take(&self, start: Instant) -> Option<std::ops::Range<u64>> {
         let SendArguments { messages, rate, batch, .. } = self.arguments;
         let due = match rate {
@@ -73,32 +72,31 @@ impl Source {
         (taken.start < messages).then_some(taken)
     }
 
-    /// The message that first brought the event that this one brings: itself, or an earlier one.
+    /// The number of the first message with the same event: `message` unless it is a duplicate.
     fn original(&self, message: u64) -> u64 {
         let SendArguments { seed, duplicates_percent, .. } = self.arguments;
         let mut random = StdRng::seed_from_u64(seed ^ message);
-        match message > 0 && random.random_range(0..100) < duplicates_percent {
-            true => {
-                self.original(random.random_range(message.saturating_sub(COPIED_WITHIN)..message))
-            }
-            false => message,
+        if message > 0 && random.random_range(0..100) < duplicates_percent {
+            self.original(random.random_range(message.saturating_sub(DUPLICATE_WINDOW)..message))
+        } else {
+            message
         }
     }
 
     fn body(&self, message: u64, now_micros: u128) -> String {
         let arguments = &self.arguments;
         let number = arguments.first + self.original(message);
-        let mut about = StdRng::seed_from_u64(number);
-        let account = about.random_range(1..=arguments.accounts);
-        let points = about.random_range(1..100);
+        let mut rng = StdRng::seed_from_u64(number);
+        let account = rng.random_range(1..=arguments.accounts);
+        let points = rng.random_range(1..100);
         let kind = match number % arguments.types {
             0 => String::new(),
             n => format!(".{n}"),
         };
-        // Copies have to have equal ids, so the time of sending is only in ids at a given rate.
+        // Duplicates need identical ids, so only `--rate` runs include the send time.
         let id = match (arguments.rate, arguments.random_ids) {
             (Some(_), _) => format!("evt-{number:010}-{now_micros}"),
-            (None, true) => uuid(about.random()),
+            (None, true) => uuid(rng.random()),
             (None, false) => format!("evt-{number:010}"),
         };
         let mut body = format!(
@@ -112,7 +110,7 @@ impl Source {
     }
 }
 
-/// The text of a UUID of version 4.
+/// Formats a version 4 UUID.
 fn uuid(random: u128) -> String {
     let bits = |from: u32, count: u32| (random >> from) & ((1 << count) - 1);
     let (time, node) = (bits(96, 32), bits(0, 48));
@@ -126,22 +124,22 @@ fn uuid(random: u128) -> String {
 
 pub fn send(arguments: SendArguments) {
     assert!(arguments.rate.is_none() || arguments.duplicates_percent == 0);
-    let client = crate::client(&arguments.endpoint);
-    let source = Arc::new(Source { arguments, next: AtomicU64::new(0) });
+    let client = crate::common::client(&arguments.endpoint);
+    let generator = Arc::new(Generator { arguments, next: AtomicU64::new(0) });
     let start = Instant::now();
     actix::System::new().block_on(async {
         let senders = (0..SENDERS).map(|_| {
-            let (source, client) = (source.clone(), client.clone());
+            let (generator, client) = (generator.clone(), client.clone());
             actix::spawn(async move {
-                while let Some(numbers) = source.take(start) {
+                while let Some(numbers) = generator.take(start) {
                     if numbers.is_empty() {
                         tokio::time::sleep(Duration::from_millis(1)).await;
                         continue;
                     }
                     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_micros();
-                    let bodies: Vec<String> = numbers.map(|n| source.body(n, now)).collect();
+                    let bodies: Vec<String> = numbers.map(|n| generator.body(n, now)).collect();
                     let bodies: Vec<&str> = bodies.iter().map(String::as_str).collect();
-                    let queue = &source.arguments.queue;
+                    let queue = &generator.arguments.queue;
                     client.batch_send_message(queue, &bodies, 0).await.unwrap();
                 }
             })

@@ -1,4 +1,4 @@
-//! hapax with an applier in Rust, row by row, and with a clock at its commits and deletes.
+//! Runs hapax with a row-by-row Rust applier, and times its commits and deletes.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
@@ -9,13 +9,13 @@ use diesel::prelude::*;
 use hapax::Observation;
 use hapax::{Config, Error, Event, Service, Tx};
 
-use crate::quantile;
+use crate::common::quantile;
 
 #[derive(Args)]
 pub struct ServeArguments {
     #[arg(long)]
     config: std::path::PathBuf,
-    /// Register the applier of `points.awarded` that is written in Rust
+    /// Register the Rust applier for `points.awarded`
     #[arg(long)]
     in_rust: bool,
     /// Measure latencies, and print them at the end
@@ -44,7 +44,7 @@ fn award(tx: &mut Tx, event: &Event<'_, PointsAwarded>) -> Result<(), Error> {
     Ok(())
 }
 
-/// In microseconds.
+/// Latency samples in microseconds.
 #[derive(Default)]
 struct Latencies {
     send_to_commit: Vec<u64>,

@@ -4,28 +4,31 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 
-use super::Failure;
-use super::held::{confirmed, ops, read_payload, who};
-use super::inspect::again_told;
-use super::tables::{Tables, printable};
+use super::context::operator_name;
+use super::database::Database;
+use super::event_file::read_payload;
+use super::failure::Failure;
+use super::inspect::describe_reapply;
+use super::output::printable;
+use super::prompt::confirm;
 use crate::ops::{Again, state, time};
 use crate::service::Service;
 use crate::store::{Operator, inspect};
 
 #[derive(Args)]
 pub struct ApplyAgainArguments {
-    /// The event's id: compared byte by byte
+    /// The event id (exact match)
     event_id: String,
-    /// Its payload, a file with JSON, where it was not kept or is to be another
+    /// A JSON file with the payload; required if the original payload was not stored
     #[arg(long, value_name = "FILE")]
     payload: Option<PathBuf>,
-    /// The payload is meant to differ from the one that was applied
+    /// Allow the payload to differ from the one originally applied
     #[arg(long, requires = "payload")]
     differs: bool,
-    /// Why, for those who ask later: an event is applied again once for each reason
+    /// The reason, for the audit log. An event is reapplied only once per distinct note
     #[arg(long)]
     note: String,
-    /// Do not ask
+    /// Skip the confirmation prompt
     #[arg(long)]
     yes: bool,
 }
@@ -36,39 +39,40 @@ pub fn apply_again(
     arguments: &ApplyAgainArguments,
 ) -> Result<(), Failure> {
     let ApplyAgainArguments { event_id: id, payload, differs, note, yes } = arguments;
-    let tables = &Tables::open(file)?;
-    let ops = ops(service, tables)?;
+    let db = &Database::open(file)?;
+    let ops = db.operations(service)?;
     let payload = payload.as_ref().map(|file| read_payload(&ops, file));
     let payload = payload.transpose()?;
-    let record = tables.read(|tx, consumer| inspect(tx, consumer, id))?;
+    let record = db.read(|tx, consumer| inspect(tx, consumer, id))?;
     if let Some(claim) = &record.claim {
         let (state, at) = (state(&record), time(claim.processed_at));
-        println!("{}: {state} at {at}; what it changed then stays", printable(id));
+        println!("{}: {state} at {at}; those changes will not be undone", printable(id));
     }
-    record.again.iter().for_each(|deed| println!("{}", again_told(deed)));
-    if !yes && !confirmed("Apply it once more, as the applier is now?")? {
+    record.again.iter().for_each(|entry| println!("{}", describe_reapply(entry)));
+    if !yes && !confirm("Reapply the event with the current applier?")? {
         println!("not applied");
         return Ok(());
     }
-    let person = Operator { name: &who(), note };
-    match ops.apply_again(id, payload, *differs, person, Some(record.again.len())) {
+    let operator = Operator { name: &operator_name(), note };
+    match ops.apply_again(id, payload, *differs, operator, Some(record.again.len())) {
         Ok(Again::Applied) => {
             println!("applied");
             Ok(())
         }
         Ok(Again::DoneBefore) => {
-            println!("it was applied again before for this reason; nothing was changed");
+            println!("the event was already reapplied with this note; nothing was changed");
             Ok(())
         }
         Ok(Again::Refused(reason)) => {
-            Err(Failure::running(format!("nothing was changed: {reason}")))
+            Err(Failure::runtime(format!("nothing was changed: {reason}")))
         }
-        Ok(Again::Unknown(reason)) => Err(Failure::running(format!(
-            "{reason}; whether it was applied is not known: the same command tells, and applies nothing twice"
+        Ok(Again::Unknown(reason)) => Err(Failure::runtime(format!(
+            "{reason}; the outcome is in doubt. Run the same command again: it will not reapply \
+             the event twice"
         ))),
-        Ok(Again::Unclear(reason)) => Err(Failure::running(format!(
-            "{reason}; whether it took effect is not known: look into your tables before you do it again"
+        Ok(Again::Unclear(reason)) => Err(Failure::runtime(format!(
+            "{reason}; the outcome is in doubt. Check your tables before reapplying the event"
         ))),
-        Err(reason) => Err(Failure::running(reason)),
+        Err(reason) => Err(Failure::runtime(reason)),
     }
 }

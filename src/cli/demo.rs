@@ -1,4 +1,4 @@
-//! `hapax demo`: the whole story in a few lines, through the real pipeline.
+//! `hapax demo`: sends five messages through the real pipeline and explains each outcome.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -10,17 +10,18 @@ use diesel::sql_types::{BigInt, Text};
 use serde::Deserialize;
 use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 
-use super::{Failure, logging, placeholder_credentials, quiet_log};
+use super::context::placeholder_credentials;
+use super::failure::Failure;
+use super::logging;
 use crate::applier::{Error, Event, Tx};
 use crate::cmq::{Client, CredentialSource, Endpoint};
-use crate::config::{Config, Log, Queue};
+use crate::config::{Config, Queue};
 use crate::emulator::{Emulator, EmulatorOptions};
 use crate::service::Service;
 use crate::store::{DatabaseUrl, Store};
 use crate::telemetry::Observation;
 
 const QUEUE: &str = "orders";
-/// Longest wait for each step of the story.
 const STEP_TIMEOUT: Duration = Duration::from_secs(30);
 
 #[derive(Deserialize)]
@@ -40,24 +41,23 @@ fn award(
         .bind::<BigInt, _>(event.account_id)
         .execute(tx)?;
     crate::ensure!(changed == 1, "there is no account {}", event.account_id);
-    match failed_once.swap(true, Ordering::SeqCst) {
-        true => Ok(()),
-        false => Err(Error::retry("the process fails just before the commit")),
+    if !failed_once.swap(true, Ordering::SeqCst) {
+        return Err(Error::retry("simulated failure just before the commit"));
     }
+    Ok(())
 }
 
 pub fn demo() -> Result<(), Failure> {
-    let _log = logging::set_up(&Log { filter: "error".into(), ..quiet_log() })?;
-    let folder = tempfile::tempdir().map_err(Failure::running)?;
-    actix::System::new().block_on(play(folder.path()))
+    let _log = logging::init_with_filter("error")?;
+    let directory = tempfile::tempdir().map_err(Failure::runtime)?;
+    actix::System::new().block_on(run_steps(directory.path()))
 }
 
-/// A message on its way through the story: what is sent, and what is said of it.
-struct Scene {
-    announcement: &'static str,
+struct Step {
+    heading: &'static str,
     body: String,
-    /// Observations until the message is deleted.
-    happenings: usize,
+    /// Number of observations to print, up to and including the message's deletion.
+    observations: usize,
 }
 
 fn event(id: &str, event_type: &str, points: i64) -> String {
@@ -65,35 +65,35 @@ fn event(id: &str, event_type: &str, points: i64) -> String {
     format!(r#"{{"event_id":"{id}","event_type":"{event_type}","payload":{payload}}}"#)
 }
 
-fn scenes() -> Vec<Scene> {
-    let scene = |announcement, body, happenings| Scene { announcement, body, happenings };
+fn steps() -> Vec<Step> {
+    let step = |heading, body, observations| Step { heading, body, observations };
     vec![
-        scene(
+        step(
             "An event awards 10 points. Its first attempt fails before the commit.",
             event("evt-1", "points.awarded", 10),
             3,
         ),
-        scene("The same event is delivered again.", event("evt-1", "points.awarded", 10), 2),
-        scene("And once more.", event("evt-1", "points.awarded", 10), 2),
-        scene(
+        step("The same event is delivered again.", event("evt-1", "points.awarded", 10), 2),
+        step("The event is delivered a third time.", event("evt-1", "points.awarded", 10), 2),
+        step(
             "The same event id arrives with 99 points instead of 10.",
             event("evt-1", "points.awarded", 99),
             2,
         ),
-        scene("An event of a type that nobody handles.", event("evt-2", "points.burnt", 5), 2),
+        step("An event arrives whose type has no applier.", event("evt-2", "points.burnt", 5), 2),
     ]
 }
 
-async fn play(folder: &Path) -> Result<(), Failure> {
+async fn run_steps(directory: &Path) -> Result<(), Failure> {
     let emulator = Emulator::start(EmulatorOptions {
         listen: ([127, 0, 0, 1], 0).into(),
         credentials: None,
-        queues: vec![QUEUE.parse().map_err(Failure::running)?],
+        queues: vec![QUEUE.parse().map_err(Failure::runtime)?],
         topics: Vec::new(),
     })
-    .map_err(Failure::running)?;
-    let endpoint = Endpoint::parse(&emulator.endpoint()).map_err(Failure::running)?;
-    let config = config(folder, endpoint.clone())?;
+    .map_err(Failure::runtime)?;
+    let endpoint = Endpoint::parse(&emulator.endpoint()).map_err(Failure::runtime)?;
+    let config = config(directory, endpoint.clone())?;
     let store = config.store();
     store
         .transact(|connection| {
@@ -102,8 +102,8 @@ async fn play(folder: &Path) -> Result<(), Failure> {
             diesel::sql_query("INSERT INTO account VALUES (1, 0)").execute(connection)
         })
         .await
-        .map_err(Failure::running)?;
-    let (sender, mut happenings) = unbounded_channel();
+        .map_err(Failure::runtime)?;
+    let (sender, mut observations) = unbounded_channel();
     let failed_once = AtomicBool::new(false);
     let award = move |tx: &mut Tx, event: &Event<'_, _>| award(tx, event, &failed_once);
     let service =
@@ -112,24 +112,25 @@ async fn play(folder: &Path) -> Result<(), Failure> {
                 _ = sender.send(text);
             }
         }));
-    let running = service.start(config).map_err(Failure::running)?;
-    running.ready().await.map_err(Failure::running)?;
+    let running = service.start(config).map_err(Failure::runtime)?;
+    running.ready().await.map_err(Failure::runtime)?;
     let client =
-        Client::new(endpoint, placeholder_credentials().into()).map_err(Failure::running)?;
+        Client::new(endpoint, placeholder_credentials().into()).map_err(Failure::runtime)?;
     println!("Account 1 has 0 points.");
-    for scene in scenes() {
-        println!("\n{}", scene.announcement);
-        client.send_message(QUEUE, &scene.body, 0).await.map_err(Failure::running)?;
-        narrate(&mut happenings, scene.happenings).await?;
+    for step in steps() {
+        println!("\n{}", step.heading);
+        client.send_message(QUEUE, &step.body, 0).await.map_err(Failure::runtime)?;
+        print_observations(&mut observations, step.observations).await?;
     }
     running.drain().await;
     emulator.stop().await;
     report(&store).await
 }
 
-fn config(folder: &Path, endpoint: Endpoint) -> Result<Config, Failure> {
-    let url: DatabaseUrl =
-        format!("sqlite://{}", folder.join("demo.db").display()).parse().map_err(Failure::usage)?;
+fn config(directory: &Path, endpoint: Endpoint) -> Result<Config, Failure> {
+    let url: DatabaseUrl = format!("sqlite://{}", directory.join("demo.db").display())
+        .parse()
+        .map_err(Failure::usage)?;
     let mut config = Config::new("demo", url);
     config.credentials = CredentialSource::Fixed(placeholder_credentials());
     config
@@ -138,34 +139,36 @@ fn config(folder: &Path, endpoint: Endpoint) -> Result<Config, Failure> {
     Ok(config)
 }
 
-/// What is told of a happening; polls and the like are not part of the story.
 fn describe(observation: &Observation<'_>) -> Option<String> {
     Some(match observation {
         Observation::Applied { event_id, .. } => {
-            format!("{event_id} is applied: its row and the new balance are committed together.")
+            format!("{event_id} is applied: its claim and the new balance are committed together.")
         }
         Observation::Duplicate { event_id, .. } => {
             format!("{event_id} was applied before: nothing changes.")
         }
         Observation::Failed { reason, .. } => {
-            format!("{reason}: everything is rolled back, to be tried again.")
+            format!("{reason}: the transaction is rolled back and will be retried.")
         }
         Observation::Held { reason, detail, .. } => {
-            format!("It is held in the table held_message ({}): {detail}.", reason.as_str())
+            format!("The message is held ({}): {detail}.", reason.as_str())
         }
-        Observation::Deleted { .. } => "Only now the message is deleted from the queue.".into(),
+        Observation::Deleted { .. } => "Only then is the message deleted from the queue.".into(),
         Observation::NotDeleted { why, .. } => {
-            format!("The queue brings the message again: {why}.")
+            format!("The queue will redeliver the message: {why}.")
         }
         _ => return None,
     })
 }
 
-async fn narrate(happenings: &mut UnboundedReceiver<String>, count: usize) -> Result<(), Failure> {
+async fn print_observations(
+    observations: &mut UnboundedReceiver<String>,
+    count: usize,
+) -> Result<(), Failure> {
     for _ in 0..count {
-        match tokio::time::timeout(STEP_TIMEOUT, happenings.recv()).await {
+        match tokio::time::timeout(STEP_TIMEOUT, observations.recv()).await {
             Ok(Some(text)) => println!("  - {text}"),
-            _ => return Err(Failure::running("the story stands still; please report this")),
+            _ => return Err(Failure::runtime("the demo timed out; please report this as a bug")),
         }
     }
     Ok(())
@@ -193,9 +196,9 @@ async fn report(store: &Store) -> Result<(), Failure> {
             .get_result::<Totals>(connection)
         })
         .await
-        .map_err(Failure::running)?;
+        .map_err(Failure::runtime)?;
     let Totals { balance, processed, held } = totals;
-    println!("\nFive deliveries later, one effect; held: {held}.");
+    println!("\nFive deliveries changed the balance once. Held: {held}.");
     println!("balance={balance}, processed={processed}");
     Ok(())
 }

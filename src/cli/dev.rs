@@ -1,4 +1,4 @@
-//! `hapax dev`: the configured service with emulated queues, to try events by hand.
+//! `hapax dev`: runs the configured service against emulated queues.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -8,8 +8,11 @@ use std::sync::Arc;
 use diesel::connection::SimpleConnection;
 use tokio::signal::unix::{SignalKind, signal};
 
-use super::init::{Places, in_shell, option};
-use super::{Failure, load, logging, quiet_log};
+use super::context::{load_config, write_config};
+use super::failure::Failure;
+use super::init::Template;
+use super::logging;
+use super::output::{config_flag, printable, shell_quote};
 use crate::config::Config;
 use crate::emulator::{Emulator, EmulatorOptions};
 use crate::outbox::{Place, Target};
@@ -19,13 +22,12 @@ use crate::support::http::loopback;
 use crate::support::signals::stop_requested;
 use crate::telemetry::Observation;
 
-/// What is done with events, where there is no configuration yet.
-const APPLIER: &str = r#"[[applier]]                             # what is done with events of a type
+/// The sample applier and its table, created when no configuration file exists.
+const APPLIER: &str = r#"[[applier]]                             # the SQL to run for one event type
 event_type = "points.awarded"
 sql = "UPDATE account SET balance = balance + :points WHERE id = :account_id"
 rows = 1
 "#;
-/// The table that it needs.
 const ACCOUNTS: &str =
     "CREATE TABLE IF NOT EXISTS account (id INTEGER PRIMARY KEY, balance INTEGER NOT NULL);
     INSERT INTO account VALUES (1, 0), (2, 0) ON CONFLICT DO NOTHING";
@@ -33,51 +35,44 @@ const ACCOUNTS: &str =
 pub fn dev(service: Service, file: &Path) -> Result<(), Failure> {
     let is_new = !file.exists();
     if is_new {
-        let text = Places::default().configuration(None) + APPLIER;
-        std::fs::write(file, text).map_err(|error| {
-            Failure::usage(format!("{} cannot be written: {error}", file.display()))
-        })?;
+        let text = Template::default().render(None) + APPLIER;
+        write_config(file, &text)?;
     }
-    let config = load(file)?;
-    let _log = logging::set_up(&quiet_log())?;
+    let config = load_config(file)?;
+    let _log = logging::init_with_filter("warn")?;
     if is_new {
         let work = |connection: &mut DbConnection| connection.batch_execute(ACCOUNTS);
-        let made = config.store().run_alone(work).map_err(Failure::running)?;
-        made.map_err(Failure::running)?;
-        let made = "a queue, an applier, and the SQLite file app.db, whose table account has the accounts 1 and 2";
-        println!("wrote {}: {made}", file.display());
+        config.store().run_alone(work).map_err(Failure::runtime)?.map_err(Failure::runtime)?;
+        println!("wrote {} with one queue and one applier", file.display());
+        println!("created the table account, with accounts 1 and 2, in the SQLite file app.db");
     }
-    actix::System::new().block_on(serve(service, config, &option(file)))
+    actix::System::new().block_on(serve(service, config, &config_flag(file)))
 }
 
-async fn serve(service: Service, config: Config, option: &str) -> Result<(), Failure> {
+async fn serve(service: Service, config: Config, flag: &str) -> Result<(), Failure> {
     let emulators = emulate(&config)?;
     let example = example(&service, &config);
     let database = config.database.url.to_string();
     let queues: Vec<String> =
         config.queues.iter().map(|queue| format!("{} at {}", queue.name, queue.endpoint)).collect();
-    let service = service.observe(Arc::new(|observation| {
-        if let Some(text) = describe(observation) {
-            println!("{}", super::tables::printable(&text));
-        }
-    }));
-    let running = service.start(config).map_err(Failure::running)?;
-    running.ready().await.map_err(Failure::running)?;
+    let service = service.observe(Arc::new(print_observation));
+    let running = service.start(config).map_err(Failure::runtime)?;
+    running.ready().await.map_err(Failure::runtime)?;
     println!("queue:    {} (emulated; empty at each start)", queues.join(", "));
     println!("database: {database}");
     if let Some(address) = running.admin_address() {
-        println!("page:     http://{address}");
+        println!("admin UI: http://{address}");
     }
     println!("service:  running; Ctrl-C stops it");
-    println!("\nSend an event from another terminal, as often as you like:\n");
-    println!("  hapax send{option} {}\n", in_shell(&example));
-    let mut hangup = signal(SignalKind::hangup()).map_err(Failure::running)?;
+    println!("\nSend an event from another terminal:\n");
+    println!("  hapax send{flag} {}\n", shell_quote(&example));
+    let mut hangup = signal(SignalKind::hangup()).map_err(Failure::runtime)?;
     tokio::select! {
         _ = stop_requested() => {}
-        // The terminal was closed, or somebody expects what only `run` does.
-        _ = hangup.recv() => println!("`hapax dev` does not read its configuration anew; start it again"),
+        // Either the terminal closed or the user expects a reload, which only `run` supports.
+        _ = hangup.recv() => println!("`hapax dev` cannot reload its configuration; restart it"),
     }
-    println!("stopping, when the last long poll has ended");
+    println!("stopping; waiting for long polls to finish");
     running.drain().await;
     for emulator in emulators {
         emulator.stop().await;
@@ -85,40 +80,43 @@ async fn serve(service: Service, config: Config, option: &str) -> Result<(), Fai
     Ok(())
 }
 
-/// An event for the first applier of the configuration, or else of the program, whose payloads nobody knows here.
+/// A sample event for the first declared applier. Falls back to a Rust applier, with an empty
+/// payload because its fields are unknown.
 fn example(service: &Service, config: &Config) -> String {
     let first = config.appliers.first();
     let payload = first.map_or(serde_json::json!({}), |applier| applier.example());
-    let of_program = || service.registry(config).ok()?.event_types().into_iter().next();
-    let event_type = first.map(|applier| applier.event_type().to_owned()).or_else(of_program);
+    let rust_type = || service.registry(config).ok()?.event_types().into_iter().next();
+    let event_type = first.map(|applier| applier.event_type().to_owned()).or_else(rust_type);
     let event_type = event_type.unwrap_or_else(|| "TYPE".to_owned());
     config.queues[0].envelope.example(&event_type, payload)
 }
 
-/// An emulator at each address that queues and targets have.
+/// Starts one emulator for each address used by a queue or target.
 fn emulate(config: &Config) -> Result<Vec<Emulator>, Failure> {
-    // Names of queues and of topics.
-    let mut places: BTreeMap<SocketAddr, [BTreeSet<String>; 2]> = BTreeMap::new();
+    // Queue names and topic names, by address.
+    let mut by_address: BTreeMap<SocketAddr, [BTreeSet<String>; 2]> = BTreeMap::new();
     for (index, queue) in config.queues.iter().enumerate() {
         let key = format!("queue[{index}].endpoint");
-        let address = own_address(&key, queue.endpoint.loopback(), &queue.endpoint)?;
-        places.entry(address).or_default()[0].insert(queue.name_at_endpoint().to_owned());
+        let address = require_loopback(&key, queue.endpoint.loopback(), &queue.endpoint)?;
+        by_address.entry(address).or_default()[0].insert(queue.name_at_endpoint().to_owned());
     }
     for (index, Target { place, .. }) in config.targets.iter().enumerate() {
-        let own_address = |address| own_address(&format!("target[{index}]"), address, place);
+        let require_loopback =
+            |address| require_loopback(&format!("target[{index}]"), address, place);
         match place {
             Place::Queue(endpoint, name) => {
-                places.entry(own_address(endpoint.loopback())?).or_default()[0]
+                by_address.entry(require_loopback(endpoint.loopback())?).or_default()[0]
                     .insert(name.clone());
             }
             Place::Topic(endpoint, name) => {
-                // A topic keeps nothing that nobody takes.
+                // A topic without a subscriber drops its messages.
                 let subscriber = format!("{name:.50}-subscriber");
-                let [queues, topics] = places.entry(own_address(endpoint.loopback())?).or_default();
+                let [queues, topics] =
+                    by_address.entry(require_loopback(endpoint.loopback())?).or_default();
                 topics.insert(format!("{name}:{subscriber}"));
                 queues.insert(subscriber);
             }
-            Place::Http(place) => drop(own_address(loopback(&place.url))?),
+            Place::Http(place) => drop(require_loopback(loopback(&place.url))?),
         }
     }
     let start = |(listen, [queues, topics]): (SocketAddr, [BTreeSet<String>; 2])| {
@@ -129,28 +127,31 @@ fn emulate(config: &Config) -> Result<Vec<Emulator>, Failure> {
             topics: topics.iter().map(|topic| topic.parse()).collect::<Result<_, _>>()?,
         };
         Emulator::start(options).map_err(|error| {
-            format!("the emulator cannot listen on {listen}: {error}; end what does, or give the queue another port in its `endpoint`")
+            format!(
+                "the emulator cannot listen on {listen}: {error}; free the port, or change \
+                the queue's `endpoint`"
+            )
         })
     };
-    places.into_iter().map(start).collect::<Result<_, String>>().map_err(Failure::running)
+    by_address.into_iter().map(start).collect::<Result<_, String>>().map_err(Failure::runtime)
 }
 
-/// What is tried out has no effect elsewhere.
-fn own_address(
+/// Rejects remote addresses, so that experiments cannot affect other systems.
+fn require_loopback(
     key: &str,
     address: Option<SocketAddr>,
     place: &dyn std::fmt::Display,
 ) -> Result<SocketAddr, Failure> {
     address.ok_or_else(|| {
         Failure::usage(format!(
-            "{key}: {place} is no address of this machine, such as http://127.0.0.1:19324: `hapax dev` works with \
-             emulated queues and sends nothing to others, `hapax run` works with real ones"
+            "{key}: {place} is not a loopback address; use one such as http://127.0.0.1:19324 \
+             with `hapax dev`, or use `hapax run` for real queues and targets"
         ))
     })
 }
 
-pub fn describe(observation: &Observation<'_>) -> Option<String> {
-    Some(match observation {
+pub fn print_observation(observation: &Observation<'_>) {
+    let text = match observation {
         Observation::Applied { event_id, message_id, .. } => {
             format!("{message_id}: event {event_id:?} applied")
         }
@@ -162,18 +163,19 @@ pub fn describe(observation: &Observation<'_>) -> Option<String> {
         }
         Observation::Held { message_id, reason, detail, .. } => {
             let reason = reason.as_str();
-            format!("{message_id}: held ({reason}): {detail}; `hapax held list` has more")
+            format!("{message_id}: held ({reason}): {detail}; see `hapax held list`")
         }
         Observation::Deleted { message_id, .. } => format!("{message_id}: deleted from the queue"),
         Observation::NotDeleted { message_id, why, .. } => {
             format!("{message_id}: not deleted: {why}")
         }
         Observation::Sent { target, event_id, .. } => {
-            format!("event {event_id:?}: its message to {target} was sent")
+            format!("event {event_id:?}: outbox message sent to {target}")
         }
         Observation::NotSent { target, event_id, reason, .. } => {
-            format!("event {event_id:?}: its message to {target} was not sent: {reason}")
+            format!("event {event_id:?}: cannot send outbox message to {target}: {reason}")
         }
-        _ => return None,
-    })
+        _ => return,
+    };
+    println!("{}", printable(&text));
 }

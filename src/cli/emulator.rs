@@ -4,7 +4,8 @@ use std::net::SocketAddr;
 
 use clap::Args;
 
-use super::{Failure, logging, quiet_log};
+use super::failure::Failure;
+use super::logging;
 use crate::cmq::Credentials;
 use crate::emulator::{Emulator, EmulatorOptions, QueueSpec, TopicSpec};
 use crate::support::signals::stop_requested;
@@ -27,32 +28,32 @@ pub struct EmulatorArguments {
     /// Check signatures against this secret key
     #[arg(long, env = "TENCENTCLOUD_SECRET_KEY", hide_env_values = true, requires = "secret_id")]
     secret_key: Option<String>,
-    /// Demand this token
+    /// Require this session token
     #[arg(long, env = "TENCENTCLOUD_TOKEN", hide_env_values = true)]
     token: Option<String>,
 }
 
 pub fn emulator(arguments: EmulatorArguments) -> Result<(), Failure> {
-    let _log = logging::set_up(&quiet_log())?;
+    let _log = logging::init_with_filter("warn")?;
     let EmulatorArguments { listen, queues, topics, secret_id, secret_key, token } = arguments;
     let credentials = secret_id
         .zip(secret_key)
         .map(|(id, key)| Credentials::new(id, key.into(), token.map(Into::into)));
     let checked = match &credentials {
         Some(credentials) => format!("signatures are checked for {}", credentials.secret_id),
-        None => "no credentials are given, so any signature is accepted".to_owned(),
+        None => "no credentials configured, so any signature is accepted".to_owned(),
     };
     let names: Vec<String> = queues.iter().map(|queue| queue.name.clone()).collect();
     actix::System::new().block_on(async move {
         let options = EmulatorOptions { listen, credentials, queues, topics };
         let emulator = Emulator::start(options).map_err(|error| {
-            Failure::running(format!("the emulator cannot listen on {listen}: {error}"))
+            Failure::runtime(format!("the emulator cannot listen on {listen}: {error}"))
         })?;
         println!("listening on {}", emulator.endpoint());
         println!("queues: {}", if names.is_empty() { "none yet".into() } else { names.join(", ") });
         println!("{checked}");
         if !listen.ip().is_loopback() {
-            eprintln!("hapax: {listen} can be reached from other machines");
+            eprintln!("hapax: warning: {listen} is reachable from other machines");
         }
         stop_requested().await;
         emulator.stop().await;

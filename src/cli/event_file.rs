@@ -1,19 +1,19 @@
-//! The messages that a command is given: in a file, on standard input or as an argument.
+//! Reads and decodes messages from a file, standard input or an argument.
 
 use std::collections::HashMap;
 use std::fs::File;
 use std::path::Path;
 
-use super::Failure;
-use super::tables::printable;
-use crate::event::{Content, Envelope, Event, Malformed, Part};
+use super::failure::Failure;
+use super::output::printable;
+use crate::event::{Content, Envelope, Event, Malformed, Part, Payload};
 use crate::input::{Message, Messages};
+use crate::ops::Operations;
 
 /// Limits for the commands that keep all messages in memory.
 const MAX_EVENTS: usize = 100_000;
 const MAX_TOTAL_BYTES: usize = 64 << 20;
 
-/// A message with its origin.
 pub struct Sample {
     /// File and line, for error messages.
     pub origin: String,
@@ -54,7 +54,7 @@ pub fn open(path: &Path) -> Result<impl Iterator<Item = Result<Sample, String>>,
         File::open(path).and_then(Messages::new)
     };
     let messages =
-        messages.map_err(|error| Failure::usage(format!("{name} cannot be read: {error}")))?;
+        messages.map_err(|error| Failure::usage(format!("cannot read {name}: {error}")))?;
     Ok(messages.map(move |message| match message {
         Ok(Message { line, body, warning }) => {
             Ok(Sample { origin: format!("{name}: line {line}"), body, warning })
@@ -67,13 +67,13 @@ pub fn open(path: &Path) -> Result<impl Iterator<Item = Result<Sample, String>>,
 pub fn read_all(path: &Path) -> Result<Vec<Sample>, Failure> {
     let (mut samples, mut bytes) = (Vec::new(), 0);
     for sample in open(path)? {
-        let sample = sample.map_err(Failure::running)?;
+        let sample = sample.map_err(Failure::runtime)?;
         bytes += sample.body.len();
         check_limits(&sample.origin, samples.len() + 1, bytes).map_err(Failure::usage)?;
         samples.push(sample);
     }
     if samples.is_empty() {
-        return Err(Failure::running(format!("{} contains no message", name(path))));
+        return Err(Failure::runtime(format!("{} contains no message", name(path))));
     }
     Ok(samples)
 }
@@ -94,18 +94,18 @@ pub fn read_argument(argument: &str) -> Result<Vec<Sample>, Failure> {
     read_all(Path::new(argument))
 }
 
-/// Reads a file that must contain exactly one document.
-pub fn read_document(path: &Path) -> Result<String, Failure> {
+/// Reads a replacement payload from a file that must contain exactly one document.
+pub fn read_payload(ops: &Operations, path: &Path) -> Result<Payload, Failure> {
     let mut samples = read_all(path).map_err(|failure| Failure::usage(failure.text))?;
     if let Some(Sample { origin, .. }) = samples.get(1) {
         return Err(Failure::usage(format!("{origin}: expected one document, found a second")));
     }
     let Sample { origin, body, .. } = samples.remove(0);
-    String::from_utf8(body)
-        .map_err(|_| Failure::usage(format!("{origin}: invalid UTF-8; save the file as UTF-8")))
+    let text = String::from_utf8(body)
+        .map_err(|_| Failure::usage(format!("{origin}: invalid UTF-8; save the file as UTF-8")))?;
+    ops.payload(&text).map_err(|reason| Failure::usage(format!("{}: {reason}", path.display())))
 }
 
-/// The events in some messages.
 #[derive(Default)]
 pub struct Decoded {
     /// The first event with each id.
@@ -116,7 +116,7 @@ pub struct Decoded {
     pub origins: Vec<String>,
     /// A note for each duplicate, ignored event and empty batch.
     pub skipped: Vec<String>,
-    /// The first event that has an earlier one's id and other content.
+    /// Describes the first event that reuses an earlier event's id with different content.
     pub conflict: Option<String>,
 }
 

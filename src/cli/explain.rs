@@ -1,11 +1,11 @@
-//! `hapax explain`: what the reference says of a code.
+//! `hapax explain`: looks up a code in the embedded documentation.
 
 use clap::Args;
 
-use super::Failure;
-use super::tables::print_columns;
+use super::failure::Failure;
+use super::output::print_columns;
 
-/// Pages whose tables begin with codes, in English and in Chinese.
+/// English and Chinese pages whose tables have codes in the first column.
 const PAGES: [[&str; 2]; 2] = [
     [
         include_str!("../../docs/held-messages.md"),
@@ -16,7 +16,8 @@ const PAGES: [[&str; 2]; 2] = [
 
 #[derive(Args)]
 pub struct ExplainArguments {
-    /// Such as `rejected`, `4440` or `3`; without one, all are listed
+    /// A hold reason, CMQ error code or exit code, such as `rejected`, `4440` or `3`. Omit to list
+    /// all codes
     code: Option<String>,
 }
 
@@ -24,24 +25,24 @@ pub fn explain(ExplainArguments { code }: &ExplainArguments) -> Result<(), Failu
     let is_chinese = is_chinese(|name| std::env::var(name).ok());
     let rows = rows(is_chinese);
     let Some(code) = code else {
-        let brief = |row: &Row| vec![row.codes.join(", "), row.cells[0].1.clone()];
-        print_columns(&rows.iter().map(brief).collect::<Vec<_>>());
+        let brief = |row: &Row| [row.codes.join(", "), row.cells[0].1.clone()];
+        print_columns(rows.iter().map(brief));
         return Ok(());
     };
     let found = rows
         .iter()
         .find(|row| row.codes.iter().any(|known| known.eq_ignore_ascii_case(code.trim())));
     let Some(row) = found else {
-        let text = format!("there is no code {code:?}; `hapax explain` lists all");
+        let text = format!("unknown code {code:?}; `hapax explain` lists all codes");
         return Err(Failure::usage(text));
     };
-    for (head, text) in &row.cells {
-        println!("{head}{}{text}", if is_chinese { "：" } else { ": " });
+    for (heading, text) in &row.cells {
+        println!("{heading}{}{text}", if is_chinese { "：" } else { ": " });
     }
     Ok(())
 }
 
-/// By the variables that say so for all programs, the strongest first.
+/// Reads the locale variables in POSIX order of precedence.
 fn is_chinese(variable: impl Fn(&str) -> Option<String>) -> bool {
     let mut languages = ["LC_ALL", "LC_MESSAGES", "LANG"].into_iter().filter_map(variable);
     languages
@@ -49,39 +50,42 @@ fn is_chinese(variable: impl Fn(&str) -> Option<String>) -> bool {
         .is_some_and(|language| language.starts_with("zh"))
 }
 
-/// A row of a table: its codes, and the other cells behind their heads.
+/// A Markdown table row. `cells` pairs each column heading with the cell's text.
 struct Row {
     codes: Vec<String>,
     cells: Vec<(String, String)>,
 }
 
 fn rows(is_chinese: bool) -> Vec<Row> {
-    PAGES.iter().flat_map(|page| rows_of(page[usize::from(is_chinese)])).collect()
+    PAGES.iter().flat_map(|page| parse_rows(page[usize::from(is_chinese)])).collect()
 }
 
-fn rows_of(page: &str) -> Vec<Row> {
+fn parse_rows(page: &str) -> Vec<Row> {
     let cells = |line: &str| -> Option<Vec<String>> {
         let row = line.strip_prefix("| ")?.strip_suffix(" |")?;
         Some(row.split(" | ").map(|cell| cell.trim().to_owned()).collect())
     };
-    let mut heads = Vec::new();
+    let mut headings = Vec::new();
     let mut rows = Vec::new();
     for (line, next) in page.lines().zip(page.lines().skip(1).chain([""])) {
         let Some(mut row) = cells(line) else { continue };
-        if next.starts_with("|---") {
-            heads = row;
+        if next.trim_start_matches(['|', ' ', ':']).starts_with("---") {
+            headings = row;
         } else if row[0].starts_with('`') {
             let codes = row.remove(0).replace('`', "").split(", ").map(str::to_owned).collect();
-            let cells =
-                heads.iter().skip(1).cloned().zip(row.iter().map(|cell| plain(cell))).collect();
+            let cells = headings
+                .iter()
+                .skip(1)
+                .cloned()
+                .zip(row.iter().map(|cell| strip_links(cell)))
+                .collect();
             rows.push(Row { codes, cells });
         }
     }
     rows
 }
 
-/// Without links.
-fn plain(text: &str) -> String {
+fn strip_links(text: &str) -> String {
     let mut pieces = text.split("](");
     let first = pieces.next().unwrap_or_default().to_owned();
     let text = pieces
@@ -92,7 +96,7 @@ fn plain(text: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cli::{
+    use crate::cli::failure::{
         EXIT_BROKEN_PIPE, EXIT_FAILURE, EXIT_NOT_APPLIED, EXIT_RESTART_LIMIT, EXIT_USAGE,
     };
     use crate::cmq::known_codes;
@@ -101,9 +105,9 @@ mod tests {
     #[test]
     fn each_code_is_explained_in_both_languages() {
         let reasons = HoldReason::ALL.into_iter().map(|reason| reason.as_str().to_owned());
-        let ends = [0, EXIT_FAILURE, EXIT_USAGE, EXIT_RESTART_LIMIT, EXIT_NOT_APPLIED]
+        let exit_codes = [0, EXIT_FAILURE, EXIT_USAGE, EXIT_RESTART_LIMIT, EXIT_NOT_APPLIED]
             .map(|code| code.to_string());
-        let codes = reasons.chain(ends).chain([EXIT_BROKEN_PIPE.to_string(), "4000".into()]);
+        let codes = reasons.chain(exit_codes).chain([EXIT_BROKEN_PIPE.to_string(), "4000".into()]);
         let mut codes: Vec<String> =
             codes.chain(known_codes().map(|code| code.to_string())).collect();
         codes.sort();
@@ -117,15 +121,15 @@ mod tests {
     }
 
     #[test]
-    fn links_are_left_out() {
+    fn links_are_stripped() {
         assert_eq!(
-            plain("older than the [horizon](forgetting.md): it [may](x)"),
+            strip_links("older than the [horizon](retention.md): it [may](x)"),
             "older than the horizon: it may"
         );
     }
 
     #[test]
-    fn the_strongest_variable_says_the_language() {
+    fn locale_variables_follow_posix_precedence() {
         for (variables, expected) in [
             (&[("LANG", "zh_CN.UTF-8")][..], true),
             (&[("LC_ALL", ""), ("LANG", "zh_CN.UTF-8")], true),

@@ -5,8 +5,10 @@ use std::sync::Arc;
 
 use clap::Args;
 
-use super::tables::{Tables, printable, printable_lines};
-use super::{EXIT_NOT_APPLIED, Failure, outbox};
+use super::database::Database;
+use super::failure::{EXIT_NOT_APPLIED, Failure};
+use super::outbox;
+use super::output::{printable, printable_lines};
 use crate::applier::DeclaredApplier;
 use crate::config::Config;
 use crate::event::hex;
@@ -14,72 +16,70 @@ use crate::executor::short_digest;
 use crate::ops::{event_json, state, time, unsent};
 use crate::outbox::message_key;
 use crate::store::{
-    AuditEntry, EventRecord, MAX_HELD, OutboxMessage, StoredClaim, find_held, inspect as look_up,
+    self, AuditEntry, EventRecord, MAX_HELD, OutboxMessage, StoredClaim, find_held,
 };
 
 #[derive(Args)]
 pub struct InspectArguments {
-    /// The event's id: compared byte by byte
+    /// The event id (exact match)
     event_id: String,
-    /// One JSON object
+    /// Print JSON
     #[arg(long)]
     json: bool,
 }
 
 pub fn inspect(file: &Path, arguments: &InspectArguments) -> Result<(), Failure> {
-    let tables = Tables::open(file)?;
+    let db = Database::open(file)?;
     let id = arguments.event_id.as_str();
-    let record = tables.read(|tx, consumer| look_up(tx, consumer, id))?;
-    let declared = tables.config.target_names();
-    let outbox = tables.read(|tx, consumer| unsent(tx, consumer, id, &declared))?;
-    match arguments.json {
-        true => {
-            let mut object = event_json(id, &record);
-            for (index, brief) in record.held.iter().enumerate() {
-                if let Some(held) = tables.read(|tx, consumer| find_held(tx, consumer, brief.id))? {
-                    object["held"][index] = held.json();
-                }
+    let record = db.read(|tx, consumer| store::inspect(tx, consumer, id))?;
+    let declared = db.config.target_names();
+    let outbox = db.read(|tx, consumer| unsent(tx, consumer, id, &declared))?;
+    if arguments.json {
+        let mut object = event_json(id, &record);
+        for (index, brief) in record.held.iter().enumerate() {
+            if let Some(held) = db.read(|tx, consumer| find_held(tx, consumer, brief.id))? {
+                object["held"][index] = held.json();
             }
-            object["outbox"] = outbox.iter().map(OutboxMessage::json).collect();
-            println!("{object}");
         }
-        false => {
-            print(id, &record);
-            outbox.iter().for_each(|message| println!("{}", outbox::told(message)));
-            // What a person settled, or is unclear, may have sent nothing.
-            if let Some(claim) =
-                record.claim.as_ref().filter(|_| state(&record).starts_with("applied"))
-            {
-                print_sent(&tables.config, claim, id, &outbox);
-            }
+        object["outbox"] = outbox.iter().map(OutboxMessage::json).collect();
+        println!("{object}");
+    } else {
+        print(id, &record);
+        outbox.iter().for_each(|message| println!("{}", outbox::summary(message)));
+        // A discarded or in-doubt event may have emitted nothing.
+        if let Some(claim) = record.claim.as_ref().filter(|_| state(&record).starts_with("applied"))
+        {
+            print_sent(&db.config, claim, id, &outbox);
         }
     }
     match record.claim {
         Some(_) => Ok(()),
-        // It was said already.
+        // The output above already explains the exit code.
         None => Err(Failure { text: String::new(), code: EXIT_NOT_APPLIED }),
     }
 }
 
-/// A message that was sent leaves the table. But which there were, and what their targets know them by, follows from the event.
+/// Sent messages are deleted from the outbox, but their idempotency keys can be recomputed from
+/// the event id and the current applier.
 fn print_sent(config: &Config, claim: &StoredClaim, event_id: &str, unsent: &[OutboxMessage]) {
-    let is_its = |applier: &&Arc<DeclaredApplier>| applier.event_type() == claim.event_type;
-    for (target, place) in config.appliers.iter().filter(is_its).flat_map(|applier| applier.sends())
+    let matches_type = |applier: &&Arc<DeclaredApplier>| applier.event_type() == claim.event_type;
+    for (target, index) in
+        config.appliers.iter().filter(matches_type).flat_map(|applier| applier.sends())
     {
-        let key = message_key(&config.consumer, event_id, target, (place, 0));
+        let key = message_key(&config.consumer, event_id, target, (index, 0));
         if !unsent.iter().any(|message| message.message_key == key) {
             let key = hex(&key);
             println!(
-                "message to {target} (key {key}): none waits; it was sent, if the applier had such a message then and nobody gave it up"
+                "message to {target} (key {key}): not in the outbox; presumed sent, unless it was \
+                 discarded or never emitted (sent messages are not recorded)"
             );
         }
     }
 }
 
-/// How an event was applied again, in a line.
-pub fn again_told(deed: &AuditEntry) -> String {
-    let (at, note) = (time(deed.done_at), printable(&deed.note));
-    format!("applied again at {at} by {:?}: {note}", deed.done_by)
+pub fn describe_reapply(entry: &AuditEntry) -> String {
+    let (at, note) = (time(entry.done_at), printable(&entry.note));
+    format!("reapplied at {at} by {:?}: {note}", entry.done_by)
 }
 
 fn print(id: &str, record: &EventRecord) {
@@ -94,7 +94,7 @@ fn print(id: &str, record: &EventRecord) {
             println!("  digest       {}", short_digest(&claim.digest));
             if let Some(at) = occurred_at {
                 println!(
-                    "  occurred at  {} (the first copy's; others may say otherwise)",
+                    "  occurred at  {} (from the first copy; later copies may differ)",
                     time(*at)
                 );
             }
@@ -102,7 +102,7 @@ fn print(id: &str, record: &EventRecord) {
     }
     for message in held {
         println!(
-            "held as {} since {} ({}): {}",
+            "held message {} since {} ({}): {}",
             message.id,
             time(message.first_held_at),
             message.reason,
@@ -110,23 +110,23 @@ fn print(id: &str, record: &EventRecord) {
         );
     }
     if held.len() == MAX_HELD {
-        println!("perhaps more of them are held");
+        println!("only {MAX_HELD} held messages are shown; there may be more");
     }
-    for made in decisions {
+    for entry in decisions {
         println!(
             "message {} ({}) {} at {} by {:?}: {}",
-            made.held_id,
-            made.reason,
-            made.decision,
-            time(made.decided_at),
-            made.decided_by,
-            printable(&made.note)
+            entry.held_id,
+            entry.reason,
+            entry.decision,
+            time(entry.decided_at),
+            entry.decided_by,
+            printable(&entry.note)
         );
-        if let Some(payload) = &made.payload {
+        if let Some(payload) = &entry.payload {
             println!("  with the payload {}", printable_lines(payload));
         }
     }
-    for one in again {
-        println!("{}", again_told(one));
+    for entry in again {
+        println!("{}", describe_reapply(entry));
     }
 }

@@ -1,5 +1,5 @@
-//! Structured logs on standard error, written by a thread of their own: where they cannot be written, or only
-//! slowly, the service goes on, and lines are left out.
+//! Structured logging to standard error. A background thread does the writing and drops lines if
+//! the reader is slow, so that logging never blocks the service.
 
 use std::io::{IsTerminal, Write};
 
@@ -11,19 +11,22 @@ use tracing_subscriber::layer::{Layer, SubscriberExt};
 use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{Registry, reload};
 
-use super::{Failure, end_if_unwritable};
+use super::failure::{Failure, exit_if_stdout_failed};
 use crate::config::{Log, LogFormat};
 use crate::support::escape;
 
-/// The process's log.
+/// Dropping this handle flushes the log, waiting at most one second.
 pub struct Logging {
     filter: reload::Handle<Targets, Registry>,
     _guard: WorkerGuard,
 }
 
-/// Sets up logging for the whole process; panics are logged, too. What was logged is written, for a second at
-/// most, when what is returned is dropped.
-pub fn set_up(config: &Log) -> Result<Logging, Failure> {
+pub fn init_with_filter(filter: &str) -> Result<Logging, Failure> {
+    init(&Log { filter: filter.into(), ..Log::default() })
+}
+
+/// Installs the global subscriber and a hook that logs panics.
+pub fn init(config: &Log) -> Result<Logging, Failure> {
     let (filter, handle) = reload::Layer::new(filter(config)?);
     let (writer, guard) = tracing_appender::non_blocking(std::io::stderr());
     let terminal = std::io::stderr().is_terminal();
@@ -39,19 +42,18 @@ pub fn set_up(config: &Log) -> Result<Logging, Failure> {
         let layer = layer.with_writer(move || EscapedJson(writer.clone()));
         layer.json().flatten_event(true).with_filter(filter).boxed()
     };
-    // Fails only where logging was set up before, which then stays.
+    // Fails only if the program installed its own subscriber, which is then kept.
     _ = tracing_subscriber::registry().with(layer).try_init();
     std::panic::set_hook(Box::new(|panic| {
-        end_if_unwritable(&panic.to_string());
+        exit_if_stdout_failed(&panic.to_string());
         tracing::error!("{panic}");
     }));
     Ok(Logging { filter: handle, _guard: guard })
 }
 
 impl Logging {
-    /// Logs as much as the configuration says now.
-    pub fn change(&self, config: &Log) {
-        // Without a filter that can be changed, logging was set up by somebody else.
+    pub fn reload_filter(&self, config: &Log) {
+        // Has no effect if the program installed its own subscriber.
         _ = filter(config).map(|filter| self.filter.reload(filter));
     }
 }
@@ -89,8 +91,8 @@ fn filter(config: &Log) -> Result<Targets, Failure> {
     let filter: String = config.filter.split_whitespace().collect();
     filter.parse().map_err(|error| {
         Failure::usage(format!(
-            "log.filter: {filter:?} is no level (error, warn, info, debug, trace) or list of levels like \
-             \"warn,hapax=debug\": {error}"
+            "log.filter: invalid filter {filter:?}: {error}; use a level (error, warn, info, \
+             debug, trace) or a list such as \"warn,hapax=debug\""
         ))
     })
 }

@@ -2,27 +2,28 @@
 
 use std::path::Path;
 
-use super::{Failure, load};
+use super::context::load_config;
+use super::failure::Failure;
+use super::output::plural;
 use crate::service::Service;
-use crate::store::migrate as bring_up_to_date;
 
 pub fn migrate(service: &Service, file: &Path) -> Result<(), Failure> {
-    let config = load(file)?;
+    let config = load_config(file)?;
     let url = &config.database.url;
     let store = config.store();
     let status = store
-        .run_alone(bring_up_to_date)
-        .map_err(|error| Failure::running(format!("{}: database.url: {error}", file.display())))?
-        .map_err(|error| Failure::running(format!("{url}: the migrations failed: {error}")))?;
-    let own =
-        service.migrate(&store).map_err(|error| Failure::running(format!("{url}: {error}")))?;
-    if status.applied.is_empty() && own.is_empty() && status.carried == 0 {
+        .run_alone(crate::store::migrate)
+        .map_err(|error| Failure::runtime(format!("{}: database.url: {error}", file.display())))?
+        .map_err(|error| Failure::runtime(format!("{url}: the migrations failed: {error}")))?;
+    let user_migrations =
+        service.migrate(&store).map_err(|error| Failure::runtime(format!("{url}: {error}")))?;
+    if status.applied.is_empty() && user_migrations.is_empty() && status.carried == 0 {
         println!("{url} is up to date");
     }
-    let applied = status.applied.iter().chain(&own);
+    let applied = status.applied.iter().chain(&user_migrations);
     applied.for_each(|name| println!("{url}: applied {name}"));
     if status.carried > 0 {
-        println!("{url}: carried {} claims over", status.carried);
+        println!("{url}: migrated {}", plural(status.carried, "claim"));
     }
     Ok(())
 }

@@ -6,9 +6,12 @@ use std::path::Path;
 use clap::{Args, Subcommand};
 use serde_json::Value;
 
-use super::Failure;
-use super::held::{confirmed, who};
-use super::tables::{ListingArguments, ShowArguments, Tables, printable, printable_lines};
+use super::arguments::{ListingArguments, ShowArguments};
+use super::context::operator_name;
+use super::database::Database;
+use super::failure::Failure;
+use super::output::{plural, printable, printable_lines};
+use super::prompt::confirm;
 use crate::event::hex;
 use crate::ops::time;
 use crate::outbox::LONGEST_LEASE;
@@ -17,8 +20,8 @@ use crate::store::{
     paused_targets, record_audit, send_again, unknown_targets,
 };
 
-/// Messages that are changed at a time.
-const PAGE: i64 = 500;
+/// Messages updated per transaction.
+const PAGE_SIZE: i64 = 500;
 
 #[derive(Args)]
 pub struct OutboxArguments {
@@ -28,22 +31,22 @@ pub struct OutboxArguments {
 
 #[derive(Subcommand)]
 enum OutboxCommand {
-    /// List messages that were not sent yet, oldest first
+    /// List unsent messages, oldest first
     List(ListArguments),
     /// Show a message with its payload
     Show(ShowArguments),
-    /// Send messages again, now
-    Retry(ChoiceArguments),
-    /// Give messages up: they will not be sent
+    /// Schedule messages for immediate retry
+    Retry(SelectionArguments),
+    /// Discard messages without sending them
     Discard(DiscardArguments),
 }
 
 #[derive(Args)]
 struct FilterArguments {
-    /// Only for this target
+    /// Only messages for this target
     #[arg(long)]
     target: Option<String>,
-    /// Only such as wait for a person: their target refused them
+    /// Only dead letters: messages that the target rejected and that need operator action
     #[arg(long)]
     for_a_person: bool,
 }
@@ -65,11 +68,11 @@ struct ListArguments {
 }
 
 #[derive(Args)]
-struct ChoiceArguments {
-    /// As listed
+struct SelectionArguments {
+    /// Message ids from `hapax outbox list`
     #[arg(required_unless_present = "all", conflicts_with_all = ["all", "target", "for_a_person"])]
     ids: Vec<i64>,
-    /// All that the filters let through
+    /// Select all messages that match the filters
     #[arg(long)]
     all: bool,
     #[command(flatten)]
@@ -79,181 +82,175 @@ struct ChoiceArguments {
 #[derive(Args)]
 struct DiscardArguments {
     #[command(flatten)]
-    choice: ChoiceArguments,
-    /// Why, for those who ask later
+    selection: SelectionArguments,
+    /// The reason, for the audit log
     #[arg(long, default_value = "")]
     note: String,
-    /// Do not ask
+    /// Skip the confirmation prompt
     #[arg(long)]
     yes: bool,
 }
 
 pub fn outbox(file: &Path, arguments: &OutboxArguments) -> Result<(), Failure> {
-    let tables = Tables::open(file)?;
+    let db = Database::open(file)?;
     match &arguments.command {
-        OutboxCommand::List(arguments) => list(&tables, arguments),
-        OutboxCommand::Show(arguments) => show(&tables, arguments),
-        OutboxCommand::Retry(arguments) => {
-            let (changed, meant) = change(&tables, arguments, &|ids| {
-                tables.change(|tx, consumer| send_again(tx, consumer, ids, LONGEST_LEASE))
-            })?;
-            if changed > 0 {
-                tell_retry(&tables, arguments)?;
-            }
-            println!("{} can be sent now, by a running service", counted(changed));
-            if changed < meant {
-                let left = counted(meant - changed);
-                let seconds = LONGEST_LEASE.num_seconds();
-                println!("{left} may be on the way; if not, they are tried within {seconds} s");
-            }
-            let is_meant = |name: &String| {
-                arguments.filter.target.as_ref().is_none_or(|target| target == name)
-            };
-            for target in tables.read(paused_targets)?.keys().filter(|name| is_meant(name)) {
-                println!(
-                    "{target} is paused and gets none before `hapax resume --target {target}`"
-                );
-            }
-            let declared = tables.config.target_names();
-            let unknown = tables.read(|tx, consumer| unknown_targets(tx, consumer, &declared))?;
-            for target in unknown.iter().filter(|name| is_meant(name)) {
-                println!("no [[target]] has the name {target}, so it gets none");
-            }
-            Ok(())
-        }
-        OutboxCommand::Discard(DiscardArguments { choice, note, yes }) => {
-            if !yes
-                && !confirmed(
-                    "Give these messages up? They will not be sent, and their payloads are lost.",
-                )?
-            {
-                println!("kept");
-                return Ok(());
-            }
-            let (declared, name) = (tables.config.target_names(), who());
-            let person = Operator { name: &name, note };
-            let (given_up, meant) = change(&tables, choice, &|ids| {
-                tables.change(|tx, consumer| {
-                    discard_outgoing(tx, consumer, ids, &declared, LONGEST_LEASE, person)
-                })
-            })?;
-            println!("gave {} up", counted(given_up));
-            match meant - given_up {
-                0 => Ok(()),
-                left => Err(Failure::running(format!(
-                    "{left} of them may be on their way; `hapax pause --target NAME`, and discard them when {} s have passed",
-                    LONGEST_LEASE.num_seconds()
-                ))),
-            }
-        }
+        OutboxCommand::List(arguments) => list(&db, arguments),
+        OutboxCommand::Show(arguments) => show(&db, arguments),
+        OutboxCommand::Retry(arguments) => retry(&db, arguments),
+        OutboxCommand::Discard(arguments) => discard(&db, arguments),
     }
 }
 
-/// Leaves a trace of who sent what again.
-fn tell_retry(tables: &Tables, arguments: &ChoiceArguments) -> Result<(), Failure> {
+fn retry(db: &Database, arguments: &SelectionArguments) -> Result<(), Failure> {
+    let (changed, selected) = update_selected(db, arguments, &|ids| {
+        db.write(|tx, consumer| send_again(tx, consumer, ids, LONGEST_LEASE))
+    })?;
+    if changed > 0 {
+        audit_retry(db, arguments)?;
+    }
+    println!("{} scheduled for retry by the running service", plural(changed, "message"));
+    if changed < selected {
+        let skipped = plural(selected - changed, "message");
+        let seconds = LONGEST_LEASE.num_seconds();
+        println!("skipped {skipped} possibly in flight; the next attempt is within {seconds} s");
+    }
+    let is_selected =
+        |name: &String| arguments.filter.target.as_ref().is_none_or(|target| target == name);
+    for target in db.read(paused_targets)?.keys().filter(|name| is_selected(name)) {
+        println!(
+            "target {target} is paused; to send its messages, run `hapax resume --target {target}`"
+        );
+    }
+    let declared = db.config.target_names();
+    let unknown = db.read(|tx, consumer| unknown_targets(tx, consumer, &declared))?;
+    for target in unknown.iter().filter(|name| is_selected(name)) {
+        println!("target {target} is not configured; to send its messages, add a [[target]]");
+    }
+    Ok(())
+}
+
+fn discard(db: &Database, arguments: &DiscardArguments) -> Result<(), Failure> {
+    let DiscardArguments { selection, note, yes } = arguments;
+    if !yes && !confirm("Discard these messages? They will be deleted without being sent.")? {
+        println!("kept");
+        return Ok(());
+    }
+    let (declared, name) = (db.config.target_names(), operator_name());
+    let operator = Operator { name: &name, note };
+    let (discarded, selected) = update_selected(db, selection, &|ids| {
+        db.write(|tx, consumer| {
+            discard_outgoing(tx, consumer, ids, &declared, LONGEST_LEASE, operator)
+        })
+    })?;
+    println!("discarded {}", plural(discarded, "message"));
+    match selected - discarded {
+        0 => Ok(()),
+        skipped => Err(Failure::runtime(format!(
+            "cannot discard messages that may be in flight ({skipped} skipped); run `hapax pause \
+             --target NAME`, wait {} s and try again",
+            LONGEST_LEASE.num_seconds()
+        ))),
+    }
+}
+
+fn audit_retry(db: &Database, arguments: &SelectionArguments) -> Result<(), Failure> {
     let ids: Vec<String> = arguments.ids.iter().map(i64::to_string).collect();
     let subject = match (arguments.all, &arguments.filter.target) {
         (false, _) => format!("outbox/{}", ids.join(", ")),
         (true, Some(target)) => format!("outbox/all to {target}"),
         (true, None) => "outbox/all".to_owned(),
     };
-    let person = Operator { name: &who(), note: "" };
-    tables.change(|tx, consumer| record_audit(tx, consumer, person, Action::Retried, &subject))
+    let operator = Operator { name: &operator_name(), note: "" };
+    db.write(|tx, consumer| record_audit(tx, consumer, operator, Action::Retried, &subject))
 }
 
-fn counted(messages: usize) -> String {
-    format!("{messages} message{}", if messages == 1 { "" } else { "s" })
-}
-
-fn list(tables: &Tables, ListArguments { filter, listing }: &ListArguments) -> Result<(), Failure> {
+fn list(db: &Database, ListArguments { filter, listing }: &ListArguments) -> Result<(), Failure> {
     let filter = filter.filter();
-    let read = |limit| tables.read(|tx, consumer| list_outgoing(tx, consumer, &filter, limit));
-    let paused = tables.read(paused_targets)?;
+    let read = |limit| db.read(|tx, consumer| list_outgoing(tx, consumer, &filter, limit));
+    let paused = db.read(paused_targets)?;
     let next_try = |message: &OutboxMessage| match message.next_try {
-        None => "by a person".to_owned(),
-        Some(_) if paused.contains_key(&message.target) => "when it is resumed".to_owned(),
+        None => "needs operator action".to_owned(),
+        Some(_) if paused.contains_key(&message.target) => "when resumed".to_owned(),
         Some(at) => time(at),
     };
-    let heads = ["ID", "TARGET", "TYPE", "EVENT", "WRITTEN", "TRIES", "NEXT TRY", "WHY"];
+    let headings =
+        ["ID", "TARGET", "TYPE", "EVENT", "CREATED", "ATTEMPTS", "NEXT ATTEMPT", "ERROR"];
     let row = |message: &OutboxMessage| {
         [
             message.id.to_string(),
             message.target.clone(),
-            printable(&message.event_type),
-            printable(&message.event_id),
+            message.event_type.clone(),
+            message.event_id.clone(),
             time(message.created_at),
             message.tries.to_string(),
             next_try(message),
-            printable(&message.detail),
+            message.detail.clone(),
         ]
     };
-    if !listing.print(read, OutboxMessage::json, heads, row)? {
-        println!("no message waits to be sent");
+    if !listing.print(read, OutboxMessage::json, headings, row)? {
+        println!("no unsent messages found");
     }
     Ok(())
 }
 
-fn show(tables: &Tables, arguments: &ShowArguments) -> Result<(), Failure> {
+fn show(db: &Database, arguments: &ShowArguments) -> Result<(), Failure> {
     let id = arguments.id;
-    let found = tables.read(|tx, consumer| outgoing(tx, consumer, id))?;
-    let Some((message, payload)) = found else { return Err(not_waiting(id)) };
+    let found = db.read(|tx, consumer| outgoing(tx, consumer, id))?;
+    let Some((message, payload)) = found else { return Err(not_found(id)) };
     if arguments.json {
         let mut object = message.json();
         object["payload"] = serde_json::from_str(&payload).unwrap_or(Value::Null);
         println!("{object}");
         return Ok(());
     }
-    println!("{}", told(&message));
+    println!("{}", summary(&message));
     println!("  type     {}", printable(&message.event_type));
     println!("  event    {}", printable(&message.event_id));
-    println!("  written  {}", time(message.created_at));
+    println!("  created  {}", time(message.created_at));
     println!("  payload  {}", printable_lines(&payload));
     Ok(())
 }
 
-fn not_waiting(id: i64) -> Failure {
-    let text = format!(
-        "message {id} does not wait to be sent: it was sent, or given up; `hapax outbox list` has those that do"
-    );
-    Failure::running(text)
+fn not_found(id: i64) -> Failure {
+    Failure::runtime(format!(
+        "message {id} is not in the outbox; it may have been sent or discarded. See `hapax outbox \
+         list`"
+    ))
 }
 
-/// A message in a sentence.
-pub fn told(message: &OutboxMessage) -> String {
+pub fn summary(message: &OutboxMessage) -> String {
     let OutboxMessage { id, message_key, target, tries, next_try, detail, .. } = message;
     let key = hex(message_key);
-    let next = next_try.map_or("by a person".to_owned(), time);
-    let why = if detail.is_empty() { String::new() } else { format!(": {}", printable(detail)) };
-    format!(
-        "message {id} to {target} (key {key}): not sent after {tries} tries, next try {next}{why}"
-    )
+    let attempts = plural(tries, "attempt");
+    let next =
+        next_try.map_or("needs operator action".into(), |at| format!("next attempt {}", time(at)));
+    let error = if detail.is_empty() { String::new() } else { format!(": {}", printable(detail)) };
+    format!("message {id} to {target} (key {key}): not sent after {attempts}, {next}{error}")
 }
 
-/// Calls `work` with the ids that are meant, in bounded transactions; returns how many messages it changed, and how many
-/// were meant.
-fn change(
-    tables: &Tables,
-    arguments: &ChoiceArguments,
+/// Calls `work` with the selected ids, one page at a time. Returns `(changed, selected)` counts.
+fn update_selected(
+    db: &Database,
+    arguments: &SelectionArguments,
     work: &dyn Fn(&[i64]) -> Result<usize, Failure>,
 ) -> Result<(usize, usize), Failure> {
     if !arguments.all {
-        let is_gone =
-            |id: &i64| Ok(tables.read(|tx, consumer| outgoing(tx, consumer, *id))?.is_none());
+        let is_gone = |id: &i64| Ok(db.read(|tx, consumer| outgoing(tx, consumer, *id))?.is_none());
         let ids = BTreeSet::from_iter(arguments.ids.iter().copied());
         for id in &ids {
             if is_gone(id)? {
-                return Err(not_waiting(*id));
+                return Err(not_found(*id));
             }
         }
         let ids = Vec::from_iter(ids);
         return Ok((work(&ids)?, ids.len()));
     }
-    let (mut filter, mut changed, mut meant) = (arguments.filter.filter(), 0, 0);
+    let (mut filter, mut changed, mut selected) = (arguments.filter.filter(), 0, 0);
     loop {
-        let page = tables.read(|tx, consumer| list_outgoing(tx, consumer, &filter, PAGE))?;
-        let Some(last) = page.last() else { return Ok((changed, meant)) };
+        let page = db.read(|tx, consumer| list_outgoing(tx, consumer, &filter, PAGE_SIZE))?;
+        let Some(last) = page.last() else { return Ok((changed, selected)) };
         filter.after_id = Some(last.id);
-        meant += page.len();
+        selected += page.len();
         changed += work(&page.iter().map(|message| message.id).collect::<Vec<_>>())?;
     }
 }

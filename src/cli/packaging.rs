@@ -1,34 +1,34 @@
-//! What packages install beside the program: completions for shells, and manual pages.
+//! Generates shell completions and man pages for packages.
 
 use std::path::PathBuf;
 
-use clap::{Args, CommandFactory};
+use clap::{Args, Command};
 use clap_complete::Shell;
 
-use super::{Arguments, Failure};
+use super::failure::Failure;
 
 #[derive(Args)]
 pub struct CompletionsArguments {
-    /// The shell whose completions are written to standard output
+    /// The shell to generate completions for
     shell: Shell,
 }
 
 #[derive(Args)]
 pub struct ManArguments {
-    /// The folder in which a page is written for each command
-    folder: PathBuf,
+    /// The directory to write the man pages to
+    directory: PathBuf,
 }
 
-pub fn completions(arguments: &CompletionsArguments) {
+pub fn completions(mut command: Command, arguments: &CompletionsArguments) {
     let mut text = Vec::new();
-    clap_complete::generate(arguments.shell, &mut Arguments::command(), "hapax", &mut text);
+    clap_complete::generate(arguments.shell, &mut command, "hapax", &mut text);
     print!("{}", String::from_utf8_lossy(&text));
 }
 
-pub fn man(ManArguments { folder }: &ManArguments) -> Result<(), Failure> {
-    std::fs::create_dir_all(folder)
-        .and_then(|()| clap_mangen::generate_to(Arguments::command(), folder))
+pub fn man(command: Command, ManArguments { directory }: &ManArguments) -> Result<(), Failure> {
+    std::fs::create_dir_all(directory)
+        .and_then(|()| clap_mangen::generate_to(command, directory))
         .map_err(|error| {
-            Failure::running(format!("{}: no pages can be written: {error}", folder.display()))
+            Failure::runtime(format!("cannot write man pages to {}: {error}", directory.display()))
         })
 }

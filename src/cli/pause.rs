@@ -4,21 +4,18 @@ use std::path::Path;
 
 use clap::Args;
 
-use super::Failure;
-use super::held::who;
-use super::tables::Tables;
+use super::context::operator_name;
+use super::database::Database;
+use super::failure::Failure;
 use crate::config::Config;
 use crate::ops::time;
-use crate::store::{
-    Action, Operator, Subject, deeds_with, event_types, pause as record_audit, paused,
-    resume as take_back,
-};
+use crate::store::{self, Action, Operator, Subject, deeds_with, event_types, paused};
 
 #[derive(Args)]
 pub struct PauseArguments {
     #[command(flatten)]
     subject: SubjectArguments,
-    /// Why, for those who ask later
+    /// The reason, for the audit log
     #[arg(long, default_value = "")]
     note: String,
 }
@@ -26,13 +23,13 @@ pub struct PauseArguments {
 #[derive(Args)]
 #[group(required = false, multiple = false)]
 struct SubjectArguments {
-    /// A queue, by its name in the configuration: it is not polled
+    /// The name of a configured queue. A paused queue is not polled
     #[arg(long)]
     queue: Option<String>,
-    /// An event type: its events are held untried
+    /// An event type. Events of a paused type are held without being attempted
     #[arg(long = "type", value_name = "EVENT_TYPE")]
     event_type: Option<String>,
-    /// A target, by its name in the configuration: it gets no messages of the outbox
+    /// The name of a configured target. A paused target receives no outbox messages
     #[arg(long)]
     target: Option<String>,
 }
@@ -45,52 +42,53 @@ impl SubjectArguments {
     }
 }
 
-/// Without a subject, says what is paused.
 pub fn pause(file: &Path, arguments: &PauseArguments) -> Result<(), Failure> {
-    let tables = Tables::open(file)?;
-    let Some(subject) = arguments.subject.subject() else { return list(&tables) };
-    check(&tables, &subject)?;
-    let person = Operator { name: &who(), note: &arguments.note };
-    match tables.change(|tx, consumer| record_audit(tx, consumer, &subject, person))? {
-        true => println!("{subject}: paused; running services follow within two seconds"),
-        false => println!("{subject}: was paused already"),
+    let db = Database::open(file)?;
+    let Some(subject) = arguments.subject.subject() else { return list(&db) };
+    check_exists(&db, &subject)?;
+    let operator = Operator { name: &operator_name(), note: &arguments.note };
+    if db.write(|tx, consumer| store::pause(tx, consumer, &subject, operator))? {
+        println!("{subject}: paused; takes effect within two seconds");
+    } else {
+        println!("{subject}: already paused");
     }
     Ok(())
 }
 
 pub fn resume(file: &Path, arguments: &PauseArguments) -> Result<(), Failure> {
-    let tables = Tables::open(file)?;
+    let db = Database::open(file)?;
     let Some(subject) = arguments.subject.subject() else {
         return Err(Failure::usage(
-            "say what goes on: --queue NAME, --type EVENT_TYPE or --target NAME",
+            "specify what to resume: --queue NAME, --type EVENT_TYPE or --target NAME",
         ));
     };
-    let person = Operator { name: &who(), note: &arguments.note };
-    match tables.change(|tx, consumer| take_back(tx, consumer, &subject, person))? {
-        true => println!("{subject}: goes on; running services follow within two seconds"),
-        false => println!("{subject}: was not paused"),
+    let operator = Operator { name: &operator_name(), note: &arguments.note };
+    if db.write(|tx, consumer| store::resume(tx, consumer, &subject, operator))? {
+        println!("{subject}: resumed; takes effect within two seconds");
+    } else {
+        println!("{subject}: was not paused");
     }
     Ok(())
 }
 
-fn list(tables: &Tables) -> Result<(), Failure> {
-    let found = tables.read(paused)?;
+fn list(db: &Database) -> Result<(), Failure> {
+    let found = db.read(paused)?;
     if found.is_empty() {
         println!("nothing is paused");
     }
     for (subject, by, at) in found {
-        let deeds =
-            tables.read(|tx, consumer| deeds_with(tx, consumer, Action::Paused, &subject))?;
-        let note = deeds.last().map(|deed| deed.note.as_str()).filter(|note| !note.is_empty());
-        let why = note.map_or(String::new(), |note| format!(": {note}"));
-        println!("{subject}: paused by {by:?} at {}{why}", time(at));
+        let entries = db.read(|tx, consumer| deeds_with(tx, consumer, Action::Paused, &subject))?;
+        let note = entries.last().map(|entry| entry.note.as_str()).filter(|note| !note.is_empty());
+        let suffix = note.map_or(String::new(), |note| format!(": {note}"));
+        println!("{subject}: paused by {by:?} at {}{suffix}", time(at));
     }
     Ok(())
 }
 
-/// A misspelt name would pause nothing. Event types may be known to another program only, which has written them down.
-fn check(tables: &Tables, subject: &Subject) -> Result<(), Failure> {
-    let Config { queues, targets, appliers, .. } = &tables.config;
+/// Rejects unknown names, because a typo would silently pause nothing. Event types are also read
+/// from the database, since another program may own their appliers.
+fn check_exists(db: &Database, subject: &Subject) -> Result<(), Failure> {
+    let Config { queues, targets, appliers, .. } = &db.config;
     let (kind, name, names): (_, _, Vec<String>) = match subject {
         Subject::Queue(name) => {
             ("queue", name, queues.iter().map(|queue| queue.name.clone()).collect())
@@ -99,18 +97,16 @@ fn check(tables: &Tables, subject: &Subject) -> Result<(), Failure> {
             ("target", name, targets.iter().map(|target| target.name.clone()).collect())
         }
         Subject::EventType(name) => {
-            let mut names = tables.read(event_types)?;
+            let mut names = db.read(event_types)?;
             names.extend(appliers.iter().map(|applier| applier.event_type().to_owned()));
             names.sort();
             names.dedup();
-            ("applier for the event type", name, names)
+            ("event type", name, names)
         }
     };
-    match names.contains(name) {
-        true => Ok(()),
-        false => {
-            let text = format!("there is no {kind} {name:?}; there are {}", names.join(", "));
-            Err(Failure::usage(text))
-        }
+    if names.contains(name) {
+        return Ok(());
     }
+    let known = if names.is_empty() { "none".into() } else { names.join(", ") };
+    Err(Failure::usage(format!("unknown {kind} {name:?}; known {kind}s: {known}")))
 }

@@ -1,22 +1,23 @@
-//! `hapax purge`: runs once the purge that `hapax run` performs every minute.
+//! `hapax purge`: a single run of the purge that `hapax run` performs every minute.
 
 use std::path::Path;
 use std::sync::Arc;
 
-use super::Failure;
-use super::tables::Tables;
+use super::database::Database;
+use super::failure::Failure;
+use super::output::plural;
 use crate::actors::{Purge, Purged};
 use crate::ops::time;
 use crate::service::{Retaining, check_retention};
 
 pub fn purge(file: &Path) -> Result<(), Failure> {
-    let Tables { config, store } = Tables::open(file)?;
+    let Database { config, store } = Database::open(file)?;
     let types: Vec<_> = config.retention.iter().map(|rule| rule.event_type.clone()).collect();
     check_retention(&store, &config.consumer, &types, &config.retention, Retaining::IsAsked)
-        .map_err(Failure::running)?;
+        .map_err(Failure::runtime)?;
     for event_type in config.appliers.iter().map(|applier| applier.event_type()) {
         if !types.iter().any(|purged| purged == event_type) {
-            println!("{event_type}: claims are kept, because it has no [[retention]]");
+            println!("{event_type}: no [[retention]] is configured, so its claims are kept");
         }
     }
     let purge = Arc::new(Purge::new(&config, store));
@@ -25,9 +26,11 @@ pub fn purge(file: &Path) -> Result<(), Failure> {
         let event_type = &rule.event_type;
         let Purged { horizon, claims } = system
             .block_on(purge.run(rule))
-            .map_err(|error| Failure::running(format!("{event_type}: {error}")))?;
+            .map_err(|error| Failure::runtime(format!("{event_type}: {error}")))?;
         match horizon.map(time) {
-            Some(horizon) => println!("{event_type}: horizon {horizon}; {claims} claims deleted"),
+            Some(horizon) => {
+                println!("{event_type}: horizon {horizon}; {} purged", plural(claims, "claim"))
+            }
             None => println!("{event_type}: nothing to purge; too few claims have an event time"),
         }
     }

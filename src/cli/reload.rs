@@ -1,8 +1,6 @@
-//! With SIGHUP, or when a file with a secret has changed, a service goes on with the configuration as it is then. It is tried
-//! beside the service that works: one that cannot be used changes nothing.
+//! Reloads the configuration on SIGHUP or when a secret file changes. The new configuration is
+//! validated while the service keeps running, so an invalid one has no effect.
 
-use std::io::ErrorKind;
-use std::net::{SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
@@ -10,67 +8,63 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::oneshot;
 use tokio::time::{Interval, interval, timeout_at};
 
-use super::check::refusals;
+use super::preflight::{check_listen_address, check_queues};
 use crate::config::{Config, hash_of};
 use crate::service::{Retaining, Service, check_retention};
 
-/// How often files with secrets are looked at.
-const LOOK: Duration = Duration::from_secs(2);
-/// When a configuration that was refused is tried again, though no secret has changed: perhaps its database was away.
-const AGAIN: Duration = Duration::from_secs(30);
-/// When a configuration that could be used, and then did not work, is begun with again.
-const AFTER_FALL: Duration = Duration::from_secs(600);
-/// Longest time to read and try a configuration.
-const TRIAL: Duration = Duration::from_secs(30);
+const SECRET_POLL_INTERVAL: Duration = Duration::from_secs(2);
+/// Delay before retrying a rejected configuration; its database may only have been unavailable.
+const REJECTION_BACKOFF: Duration = Duration::from_secs(30);
+/// Delay before retrying a configuration that passed validation but failed to start.
+const FALLBACK_BACKOFF: Duration = Duration::from_secs(600);
+const VALIDATION_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Sees when the configuration is to be read anew, and reads it.
-pub struct Reload {
+pub struct Reloader {
     hangups: Signal,
-    looks: Interval,
-    /// Those that hold secrets of the configuration, each with a hash of what it held when it was read.
+    poll_timer: Interval,
+    /// Secret files, each with the hash of its content when the configuration was loaded.
     files: Vec<(PathBuf, u64)>,
-    /// What they held at the last look.
-    last: Vec<Option<u64>>,
-    refused: Option<Refusal>,
-    trial: Option<Trial>,
+    /// Hashes of `files` at the last poll.
+    last_hashes: Vec<Option<u64>>,
+    rejection: Option<Rejection>,
+    validation: Option<Validation>,
 }
 
-/// A configuration that is being tried.
-struct Trial {
+struct Validation {
     result: oneshot::Receiver<Result<Config, String>>,
-    end: Instant,
+    deadline: Instant,
 }
 
-/// A configuration that could not be used.
-struct Refusal {
+struct Rejection {
     reason: String,
-    /// What the files held then.
-    held: Vec<Option<u64>>,
-    /// When it is tried again, though nothing has changed.
-    until: Instant,
+    /// Hashes of the secret files when the configuration was rejected.
+    hashes: Vec<Option<u64>>,
+    /// When to retry even if no file has changed.
+    retry_at: Instant,
 }
 
-impl Reload {
+impl Reloader {
     pub fn new(config: &Config) -> Self {
         let hangups = signal(SignalKind::hangup());
         let hangups = hangups.expect("signal handlers can be installed on a running runtime");
-        let (files, last) = (Vec::new(), Vec::new());
-        let looks = interval(LOOK);
-        let mut reload = Self { hangups, looks, files, last, refused: None, trial: None };
+        let (files, last_hashes) = (Vec::new(), Vec::new());
+        let poll_timer = interval(SECRET_POLL_INTERVAL);
+        let mut reload =
+            Self { hangups, poll_timer, files, last_hashes, rejection: None, validation: None };
         reload.watch(config);
         reload
     }
 
     fn watch(&mut self, config: &Config) {
         self.files.clone_from(&config.secret_files);
-        // A pipe gives its text once only, and its reader would wait for another.
+        // A pipe can be read only once; reading it again would block.
         self.files.retain(|(file, _)| file.is_file());
-        self.refused = None;
+        self.rejection = None;
     }
 
-    /// The last configuration did not work after all, and `config`, which did, has older secrets than the files: so these count as
-    /// changed, and are tried again some time.
-    pub fn fell_back(&mut self, config: &Config) {
+    /// Records a fallback to the previous `config`. Its secrets are older than the files, so the
+    /// files count as changed and the reload is retried after [`FALLBACK_BACKOFF`].
+    pub fn record_fallback(&mut self, config: &Config) {
         let newer = std::mem::take(&mut self.files);
         self.watch(config);
         for (file, hash) in newer {
@@ -78,62 +72,63 @@ impl Reload {
                 self.files.push((file, hash));
             }
         }
-        self.last = self.files.iter().map(|(file, _)| hash_of_file(file)).collect();
-        let (reason, held) = (String::new(), self.last.clone());
-        self.refused = Some(Refusal { reason, held, until: Instant::now() + AFTER_FALL });
+        self.last_hashes = self.files.iter().map(|(file, _)| hash_of_file(file)).collect();
+        let (reason, hashes) = (String::new(), self.last_hashes.clone());
+        self.rejection =
+            Some(Rejection { reason, hashes, retry_at: Instant::now() + FALLBACK_BACKOFF });
     }
 
-    /// The next configuration that can be used; `now` is the one that works. What was begun goes on when this is dropped and
-    /// called again.
-    pub async fn next(&mut self, service: &Service, file: &Path, now: &Config) -> Config {
+    /// Waits for the next valid configuration. Cancel safe: a validation in progress continues in
+    /// the next call.
+    pub async fn next(&mut self, service: &Service, file: &Path, current: &Config) -> Config {
         loop {
-            if self.trial.is_none() {
-                self.wanted().await;
-                self.trial = Some(begin_trial(service, file, now));
+            if self.validation.is_none() {
+                self.wait_for_trigger().await;
+                self.validation = Some(start_validation(service, file, current));
             }
-            let Some(trial) = &mut self.trial else { continue };
-            let tried = timeout_at(trial.end.into(), &mut trial.result).await;
-            self.trial = None;
-            let too_long = || Err("it took too long to read and to try it".to_owned());
-            match tried.ok().and_then(Result::ok).unwrap_or_else(too_long) {
+            let Some(validation) = &mut self.validation else { continue };
+            let result = timeout_at(validation.deadline.into(), &mut validation.result).await;
+            self.validation = None;
+            let timed_out = || Err("loading and validating the configuration timed out".to_owned());
+            match result.ok().and_then(Result::ok).unwrap_or_else(timed_out) {
                 Ok(config) => {
                     self.watch(&config);
                     return config;
                 }
-                Err(reason) => self.refuse(reason),
+                Err(reason) => self.reject(reason),
             }
         }
     }
 
-    /// The reason is said when it changes.
-    fn refuse(&mut self, reason: String) {
-        if self.refused.as_ref().is_none_or(|refused| refused.reason != reason) {
-            tracing::error!(
-                reason,
-                "the configuration cannot be used as it is now; going on with the one before"
-            );
+    /// Schedules a retry, and logs the reason unless it is the same as last time.
+    fn reject(&mut self, reason: String) {
+        if self.rejection.as_ref().is_none_or(|rejection| rejection.reason != reason) {
+            tracing::error!(reason, "reload failed; keeping the current configuration");
         }
-        let (held, until) = (self.last.clone(), Instant::now() + AGAIN);
-        self.refused = Some(Refusal { reason, held, until });
+        let (hashes, retry_at) = (self.last_hashes.clone(), Instant::now() + REJECTION_BACKOFF);
+        self.rejection = Some(Rejection { reason, hashes, retry_at });
     }
 
-    async fn wanted(&mut self) {
+    async fn wait_for_trigger(&mut self) {
         loop {
             tokio::select! {
                 _ = self.hangups.recv() => {
-                    self.refused = None;
+                    self.rejection = None;
                     return;
                 }
-                _ = self.looks.tick() => {}
+                _ = self.poll_timer.tick() => {}
             }
-            let now: Vec<_> = self.files.iter().map(|(file, _)| hash_of_file(file)).collect();
+            let hashes: Vec<_> = self.files.iter().map(|(file, _)| hash_of_file(file)).collect();
             let has_changed =
-                self.files.iter().map(|(_, hash)| Some(*hash)).ne(now.iter().copied());
-            let before = std::mem::replace(&mut self.last, now);
-            let was_refused =
-                |refused: &Refusal| refused.held == self.last && Instant::now() < refused.until;
-            // Twice the same: nobody is still writing.
-            if before == self.last && has_changed && !self.refused.as_ref().is_some_and(was_refused)
+                self.files.iter().map(|(_, hash)| Some(*hash)).ne(hashes.iter().copied());
+            let before = std::mem::replace(&mut self.last_hashes, hashes);
+            let is_backing_off = |rejection: &Rejection| {
+                rejection.hashes == self.last_hashes && Instant::now() < rejection.retry_at
+            };
+            // Require two identical polls, to avoid loading a half-written file.
+            if before == self.last_hashes
+                && has_changed
+                && !self.rejection.as_ref().is_some_and(is_backing_off)
             {
                 return;
             }
@@ -145,30 +140,33 @@ fn hash_of_file(file: &Path) -> Option<u64> {
     crate::input::read_text(file).ok().map(|text| hash_of(text.as_bytes()))
 }
 
-/// On a thread that nobody waits for: a secret may come from a pipe that says nothing any more.
-fn begin_trial(service: &Service, file: &Path, now: &Config) -> Trial {
-    let (service, file, now) = (service.clone(), file.to_owned(), now.clone());
+/// Uses a detached thread, because reading a secret from a pipe can block forever.
+fn start_validation(service: &Service, file: &Path, current: &Config) -> Validation {
+    let (service, file, current) = (service.clone(), file.to_owned(), current.clone());
     let (done, result) = oneshot::channel();
-    std::thread::spawn(move || _ = done.send(try_out(&service, &file, &now)));
-    Trial { result, end: Instant::now() + TRIAL }
+    std::thread::spawn(move || _ = done.send(load_and_validate(&service, &file, &current)));
+    Validation { result, deadline: Instant::now() + VALIDATION_TIMEOUT }
 }
 
-/// Reads the configuration, and finds out whether a service could work with it.
-fn try_out(service: &Service, file: &Path, now: &Config) -> Result<Config, String> {
+fn load_and_validate(service: &Service, file: &Path, current: &Config) -> Result<Config, String> {
     let config = Config::load(file).map_err(|error| error.to_string())?;
     let registry = service.full_registry(&config).map_err(|error| error.to_string())?;
-    let remembers = "what was applied is remembered with it, so a running service keeps it; start the service anew for another";
-    if config.consumer != now.consumer {
-        return Err(format!("consumer: {remembers}"));
+    let needs_restart = "cannot be changed by a reload, because existing claims depend on it; \
+        restart the service to change it";
+    if config.consumer != current.consumer {
+        return Err(format!("consumer: {needs_restart}"));
     }
-    if config.database.url.place() != now.database.url.place() {
-        return Err(format!("database.url: {remembers}"));
+    if config.database.url.place() != current.database.url.place() {
+        return Err(format!("database.url: {needs_restart}"));
     }
-    let listens = |config: &Config| config.admin.as_ref().map(|admin| admin.listen);
-    if let Some(listen) = listens(&config).filter(|listen| listens(now) != Some(*listen)) {
-        can_listen(listen, listens(now)).map_err(|reason| format!("admin.listen: {reason}"))?;
+    let admin_address = |config: &Config| config.admin.as_ref().map(|admin| admin.listen);
+    if let Some(listen) =
+        admin_address(&config).filter(|listen| admin_address(current) != Some(*listen))
+    {
+        check_listen_address(listen, admin_address(current))
+            .map_err(|reason| format!("admin.listen: {reason}"))?;
     }
-    // A database that is away is waited for; what works would have to stop for that.
+    // Otherwise the working service would stop while its replacement waits for the database.
     let store = config.store_with(1);
     store
         .try_connection()
@@ -176,20 +174,5 @@ fn try_out(service: &Service, file: &Path, now: &Config) -> Result<Config, Strin
     let types = registry.event_types();
     check_retention(&store, &config.consumer, &types, &config.retention, Retaining::IsAsked)
         .map_err(|error| error.to_string())?;
-    refusals(&config, now).map(|()| config)
-}
-
-/// Whether this machine has the address, and its port is free, or has the service that runs now.
-pub fn can_listen(listen: SocketAddr, now: Option<SocketAddr>) -> Result<(), String> {
-    match TcpListener::bind(listen) {
-        // By the running service itself, which gives the port free.
-        Err(error)
-            if error.kind() == ErrorKind::AddrInUse
-                && now.is_some_and(|now| now.port() == listen.port()) =>
-        {
-            Ok(())
-        }
-        Err(error) => Err(format!("{listen} cannot be used: {error}")),
-        Ok(_) => Ok(()),
-    }
+    check_queues(&config, current).map(|()| config)
 }

@@ -7,8 +7,9 @@ use std::sync::Arc;
 use clap::Args;
 use diesel::connection::SimpleConnection;
 
-use super::dev::describe;
-use super::{Failure, logging, quiet_log};
+use super::dev::print_observation;
+use super::failure::Failure;
+use super::logging;
 use crate::config::Config;
 use crate::emulator::{Emulator, EmulatorOptions};
 use crate::service::Service;
@@ -35,13 +36,13 @@ pub struct SandboxArguments {
     /// Address of the emulator; port 0 picks a free one
     #[arg(long, hide = true, value_name = "ADDRESS")]
     listen: Option<SocketAddr>,
-    /// Keep the database in this folder instead of a temporary one
-    #[arg(long, hide = true, value_name = "FOLDER")]
+    /// Keep the database in this directory instead of a temporary one
+    #[arg(long, hide = true, value_name = "DIRECTORY")]
     data: Option<PathBuf>,
 }
 
 impl SandboxArguments {
-    pub fn are_given(&self) -> bool {
+    pub fn is_requested(&self) -> bool {
         self.listen.is_some() || self.data.is_some()
     }
 }
@@ -50,36 +51,33 @@ pub fn sandbox(arguments: &SandboxArguments, is_default_file: bool) -> Result<()
     if !is_default_file {
         return Err(Failure::usage("--listen and --data cannot be used with --config"));
     }
-    let _log = logging::set_up(&quiet_log())?;
-    let temporary = tempfile::tempdir().map_err(Failure::running)?;
-    let folder = arguments.data.as_deref().unwrap_or(temporary.path());
-    std::fs::create_dir_all(folder)
-        .map_err(|error| Failure::usage(format!("cannot create {}: {error}", folder.display())))?;
+    let _log = logging::init_with_filter("warn")?;
+    let temporary = tempfile::tempdir().map_err(Failure::runtime)?;
+    let directory = arguments.data.as_deref().unwrap_or(temporary.path());
+    std::fs::create_dir_all(directory).map_err(|error| {
+        Failure::usage(format!("cannot create {}: {error}", directory.display()))
+    })?;
     let listen = arguments.listen.unwrap_or(SocketAddr::from(([127, 0, 0, 1], 19324)));
-    actix::System::new().block_on(serve(listen, folder))
+    actix::System::new().block_on(serve(listen, directory))
 }
 
-async fn serve(listen: SocketAddr, folder: &Path) -> Result<(), Failure> {
-    let queues = vec!["orders:visibility_timeout=30".parse().map_err(Failure::running)?];
+async fn serve(listen: SocketAddr, directory: &Path) -> Result<(), Failure> {
+    let queues = vec!["orders:visibility_timeout=30".parse().map_err(Failure::runtime)?];
     let options = EmulatorOptions { listen, credentials: None, queues, topics: Vec::new() };
     let emulator = Emulator::start(options).map_err(|error| {
-        Failure::running(format!("cannot listen on {listen}: {error}; change --listen"))
+        Failure::runtime(format!("cannot listen on {listen}: {error}; change --listen"))
     })?;
     let endpoint = emulator.endpoint();
-    let database = format!("sqlite://{}", folder.join("dev.db").display());
+    let database = format!("sqlite://{}", directory.join("dev.db").display());
     let variable =
         |name: &str| Some(if name == "ENDPOINT" { &endpoint } else { &database }.clone());
     let config = Config::parse(Path::new(""), CONFIGURATION, variable).map_err(Failure::usage)?;
     let created = config.store().run_alone(|connection| connection.batch_execute(TABLE));
-    created.map_err(Failure::running)?.map_err(Failure::running)?;
+    created.map_err(Failure::runtime)?.map_err(Failure::runtime)?;
 
-    let service = Service::new().observe(Arc::new(|observation| {
-        if let Some(text) = describe(observation) {
-            println!("{text}");
-        }
-    }));
-    let running = service.start(config).map_err(Failure::running)?;
-    running.ready().await.map_err(Failure::running)?;
+    let service = Service::new().observe(Arc::new(print_observation));
+    let running = service.start(config).map_err(Failure::runtime)?;
+    running.ready().await.map_err(Failure::runtime)?;
     let stop = stop_requested();
     println!("emulator: {endpoint}, queue orders, any credentials");
     println!("database: {database}, table account");

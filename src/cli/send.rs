@@ -5,25 +5,29 @@ use std::path::{Path, PathBuf};
 
 use base64::prelude::{BASE64_STANDARD, Engine};
 use clap::Args;
+use indicatif::{ProgressBar, ProgressStyle};
 
+use super::context::{load_config, placeholder_credentials};
 use super::event_file::{self, Sample};
-use super::{Failure, credentials_for, load};
+use super::failure::Failure;
+use super::output::{plural, printable};
 use crate::cmq::{
-    Client, CredentialProvider, Endpoint, ErrorClass, MAX_BATCH_MESSAGES, MAX_MESSAGE_BYTES,
+    Client, CredentialProvider, Credentials, Endpoint, ErrorClass, MAX_BATCH_MESSAGES,
+    MAX_MESSAGE_BYTES,
 };
 
 #[derive(Args)]
 pub struct SendArguments {
-    /// Bodies to send; without any, and without --file, they are read from standard input
+    /// Message bodies; read from standard input if neither these nor --file are given
     bodies: Vec<String>,
     /// Send the messages in this file: one per line, or JSON, XML or Base64 over several lines;
     /// - is standard input
     #[arg(long, value_name = "FILE", conflicts_with = "bodies")]
     file: Option<PathBuf>,
-    /// The endpoint, for example http://127.0.0.1:19324, instead of the configuration's
+    /// Send to this endpoint instead of the configured one, for example http://127.0.0.1:19324
     #[arg(long, value_name = "URL", requires = "queue")]
     endpoint: Option<String>,
-    /// The queue; by default the first one of the configuration
+    /// The queue to send to (default: the first configured queue)
     #[arg(long, value_name = "NAME")]
     queue: Option<String>,
     /// Encode bodies in Base64
@@ -34,17 +38,13 @@ pub struct SendArguments {
     delay: u32,
 }
 
-/// Where messages go.
-struct Target {
+struct Sender {
     client: Client,
     queue: String,
     base64: bool,
-    /// Length of the file that is sent, if somebody watches: how far it is shows instead of the messages' ids.
-    watched_bytes: Option<u64>,
+    /// When visible, the bar replaces the list of message ids.
+    progress: ProgressBar,
 }
-
-/// Characters of the bar that shows how far a file is.
-const BAR_CHARS: u64 = 30;
 
 pub fn send(config: &Path, arguments: SendArguments) -> Result<(), Failure> {
     let is_file = |body: &&String| !body.trim_start().starts_with('{') && Path::new(body).is_file();
@@ -53,69 +53,57 @@ pub fn send(config: &Path, arguments: SendArguments) -> Result<(), Failure> {
         return Err(Failure::usage(text));
     }
     actix::System::new().block_on(async move {
-        let target = target(config, &arguments).await?;
-        let length = |file: &PathBuf| Some(std::fs::metadata(file).ok()?.len());
-        let watched_bytes =
-            arguments.file.as_ref().and_then(length).filter(|_| std::io::stdout().is_terminal());
-        let target = Target { watched_bytes, ..target };
+        let sender = sender(config, &arguments).await?;
         let SendArguments { mut bodies, file, delay, .. } = arguments;
-        // As elsewhere, standard input.
+        // `-` means standard input.
         bodies.retain(|body| body != "-");
-        let sent = match (bodies.is_empty(), file) {
-            (false, _) => {
-                send_all(&target, bodies.iter().map(|body| Ok(Sample::inline(body))), delay).await?
-            }
-            (true, file) => {
-                send_all(&target, messages(file.as_deref().unwrap_or(Path::new("-")))?, delay)
-                    .await?
-            }
+        let sent = if bodies.is_empty() {
+            send_all(&sender, messages(file.as_deref().unwrap_or(Path::new("-")))?, delay).await?
+        } else {
+            send_all(&sender, bodies.iter().map(|body| Ok(Sample::inline(body))), delay).await?
         };
-        let queue = &target.queue;
-        target.show(0, 0);
-        eprintln!("sent {sent} message{} to {queue}", if sent == 1 { "" } else { "s" });
+        sender.progress.finish_and_clear();
+        eprintln!("sent {} to {}", plural(sent, "message"), sender.queue);
         Ok(())
     })
 }
 
-async fn target(file: &Path, arguments: &SendArguments) -> Result<Target, Failure> {
+async fn sender(file: &Path, arguments: &SendArguments) -> Result<Sender, Failure> {
+    let progress = progress_bar(arguments.file.as_deref()).unwrap_or_else(ProgressBar::hidden);
     if let Some(url) = &arguments.endpoint {
         let endpoint = Endpoint::parse(url).map_err(Failure::usage)?;
-        let credentials = credentials_for(&endpoint).map_err(Failure::usage)?;
-        let client = Client::new(endpoint, credentials.into()).map_err(Failure::running)?;
-        let queue = arguments.queue.clone().expect("clap demands it with --endpoint");
-        return Ok(Target { client, queue, base64: arguments.base64, watched_bytes: None });
+        let credentials = match Credentials::from_environment() {
+            Err(_) if endpoint.loopback().is_some() => placeholder_credentials(),
+            result => result.map_err(Failure::usage)?,
+        };
+        let client = Client::new(endpoint, credentials.into()).map_err(Failure::runtime)?;
+        let queue = arguments.queue.clone().expect("clap requires --queue with --endpoint");
+        return Ok(Sender { client, queue, base64: arguments.base64, progress });
     }
-    let config = load(file)?;
+    let config = load_config(file)?;
     let queue = match &arguments.queue {
         None => &config.queues[0],
         Some(name) => config.queue(name).ok_or_else(|| {
-            Failure::usage(format!("{}: queue: there is none of the name {name:?}", file.display()))
+            Failure::usage(format!("{}: no [[queue]] has name = {name:?}", file.display()))
         })?,
     };
     let credentials = CredentialProvider::read(config.credentials.clone()).await;
     let credentials = credentials.map_err(Failure::usage)?;
-    Ok(Target {
-        client: Client::new(queue.endpoint.clone(), credentials).map_err(Failure::running)?,
+    Ok(Sender {
+        client: Client::new(queue.endpoint.clone(), credentials).map_err(Failure::runtime)?,
         queue: queue.name_at_endpoint().to_owned(),
         base64: arguments.base64 || config.places.legacy.base64_queues.contains(&queue.name),
-        watched_bytes: None,
+        progress,
     })
 }
 
-impl Target {
-    /// Shows how far a file is, in the line that it was shown in before; with nothing sent, the line goes.
-    fn show(&self, read: u64, sent: usize) {
-        let Some(length) = self.watched_bytes else { return };
-        if sent == 0 {
-            return eprint!("\r\x1b[K");
-        }
-        let done = (BAR_CHARS * read / length.max(1)).min(BAR_CHARS) as usize;
-        let (done, left) = ("#".repeat(done), " ".repeat(BAR_CHARS as usize - done));
-        eprint!("\r[{done}{left}] {sent} messages");
-    }
+/// A bar that counts the bytes of `file`. `None` if a script may be reading the message ids.
+fn progress_bar(file: Option<&Path>) -> Option<ProgressBar> {
+    let bytes = file.filter(|_| std::io::stdout().is_terminal())?.metadata().ok()?.len();
+    let style = ProgressStyle::with_template("[{bar:30}] {msg}").expect("the template is valid");
+    Some(ProgressBar::new(bytes).with_style(style.progress_chars("# ")))
 }
 
-/// The messages in a file or in standard input.
 fn messages(file: &Path) -> Result<impl Iterator<Item = Result<Sample, String>>, Failure> {
     if file == Path::new("-") {
         if std::io::stdin().is_terminal() {
@@ -124,15 +112,15 @@ fn messages(file: &Path) -> Result<impl Iterator<Item = Result<Sample, String>>,
     } else if file.is_file() && !file.starts_with("/dev") {
         // Sending cannot be undone, so check a file that can be read twice before starting.
         if let Some(error) = event_file::open(file)?.find_map(Result::err) {
-            return Err(Failure::running(format!("{error}; nothing was sent")));
+            return Err(Failure::runtime(format!("{error}; nothing was sent")));
         }
     }
     event_file::open(file)
 }
 
-/// Sends in batches, bounded by number and by bytes; prints a message id a line. Returns how many.
+/// Sends in batches limited by count and size. Returns the number of messages sent.
 async fn send_all(
-    target: &Target,
+    sender: &Sender,
     bodies: impl Iterator<Item = Result<Sample, String>>,
     delay: u32,
 ) -> Result<usize, Failure> {
@@ -142,33 +130,42 @@ async fn send_all(
         let Sample { origin, body, warning } = match sample {
             Ok(sample) => sample,
             Err(error) => {
-                sent += send_batch(target, &mut batch, delay, sent).await?;
-                return Err(Failure::running(format!("{error}; messages sent before it: {sent}")));
+                sent += send_batch(sender, &mut batch, delay, sent).await?;
+                return Err(partial_failure(error, sent));
             }
         };
         if let Some(warning) = warning {
-            eprintln!("warning: {origin}: {warning}; sending it unchanged");
+            sender
+                .progress
+                .suspend(|| eprintln!("warning: {origin}: {warning}; sending it unchanged"));
         } else if !has_seen_array && body.trim_ascii_start().starts_with(b"[") {
             has_seen_array = true;
-            eprintln!("note: {origin}: an array is one message; envelope.split reads its elements");
+            let note = "an array is one message; envelope.split reads its elements";
+            sender.progress.suspend(|| eprintln!("note: {origin}: {note}"));
         }
         read += body.len() as u64 + 1;
-        let body = if target.base64 { BASE64_STANDARD.encode(body).into_bytes() } else { body };
+        let body = if sender.base64 { BASE64_STANDARD.encode(body).into_bytes() } else { body };
         if batch.len() == MAX_BATCH_MESSAGES || bytes + body.len() > MAX_MESSAGE_BYTES {
-            sent += send_batch(target, &mut batch, delay, sent).await?;
-            target.show(read, sent);
+            sent += send_batch(sender, &mut batch, delay, sent).await?;
+            sender.progress.set_position(read);
+            sender.progress.set_message(plural(sent, "message"));
             bytes = 0;
         }
         bytes += body.len();
         batch.push(body);
     }
-    sent += send_batch(target, &mut batch, delay, sent).await?;
+    sent += send_batch(sender, &mut batch, delay, sent).await?;
     Ok(sent)
 }
 
-/// A queue may take less at once than the protocol allows: then the batch goes in halves.
+fn partial_failure(error: impl std::fmt::Display, sent: usize) -> Failure {
+    Failure::runtime(format!("{error}; {} already sent", plural(sent, "message")))
+}
+
+/// Halves the batch while the queue rejects it as too large. A queue's limit can be lower than the
+/// protocol's.
 async fn send_batch(
-    target: &Target,
+    sender: &Sender,
     batch: &mut Vec<Vec<u8>>,
     delay: u32,
     sent_before: usize,
@@ -176,19 +173,16 @@ async fn send_batch(
     let (mut sent, mut size) = (0, batch.len());
     while sent < batch.len() {
         let part = &batch[sent..batch.len().min(sent + size)];
-        match target.client.batch_send_message(&target.queue, part, delay).await {
+        match sender.client.batch_send_message(&sender.queue, part, delay).await {
             Ok(ids) => {
-                // Whoever reads no more ids wants the messages sent all the same.
-                let told = ids.iter().filter(|_| target.watched_bytes.is_none());
-                told.for_each(|id| _ = writeln!(std::io::stdout(), "{id}"));
+                if sender.progress.is_hidden() {
+                    // Ignore write errors, so that `| head` does not stop the sending.
+                    ids.iter().for_each(|id| _ = writeln!(std::io::stdout(), "{}", printable(id)));
+                }
                 sent += part.len();
             }
             Err(error) if error.class() == ErrorClass::TooLarge && size > 1 => size /= 2,
-            Err(error) => {
-                let before = sent_before + sent;
-                let text = format!("{error}; {before} messages were sent before");
-                return Err(Failure::running(text));
-            }
+            Err(error) => return Err(partial_failure(error, sent_before + sent)),
         }
     }
     batch.clear();

@@ -1,4 +1,4 @@
-//! `hapax try`
+//! `hapax try`: dry-runs events in a transaction that is rolled back.
 
 use std::collections::HashMap;
 use std::convert::Infallible;
@@ -9,9 +9,11 @@ use clap::Args;
 use diesel::Connection;
 use diesel::connection::InstrumentationEvent;
 
-use super::Failure;
+use super::context::load_config;
+use super::database::Database;
 use super::event_file::{self, Decoded};
-use super::tables::{Tables, printable};
+use super::failure::Failure;
+use super::output::{plural, printable};
 use crate::applier::{AnyApplier, DeclaredApplier, DeclaredApplierError, RawEvent, Trial};
 use crate::config::{Config, Problem};
 use crate::event::Event;
@@ -20,11 +22,11 @@ use crate::ops::Operations;
 use crate::outbox::Emissions;
 use crate::service::Service;
 use crate::store::{
-    Abort, Aborted, DbConnection, Emission, ErrorClass, NotCommitted, Shown, Store, find_held,
-    inspect, overhear, still_open,
+    Abort, Aborted, DbConnection, Emission, ErrorClass, NotCommitted, Shown, Store, inspect,
+    overhear, still_open,
 };
 
-/// Rows that are shown of a statement.
+/// Maximum number of rows printed per statement.
 const ROWS_SHOWN: usize = 5;
 
 #[derive(Args)]
@@ -33,21 +35,25 @@ pub struct TryArguments {
     /// changes of those before it
     #[arg(value_name = "EVENT", conflicts_with = "held")]
     events: Vec<String>,
-    /// Take the event of this held message
+    /// Dry-run the event in this held message
     #[arg(long, value_name = "ID")]
     held: Option<i64>,
-    /// The queue that it would come from, whose envelope counts; the first if not given
+    /// The queue whose envelope decodes the messages (default: the first configured queue)
     #[arg(long, value_name = "NAME")]
     queue: Option<String>,
 }
 
 pub fn try_event(service: &Service, file: &Path, arguments: &TryArguments) -> Result<(), Failure> {
-    let config = super::load(file)?;
+    let config = load_config(file)?;
     let store = config.store();
     let ops = service.ops(&config, store.clone()).map_err(Failure::usage)?;
     let Decoded { events, origins, skipped, conflict, .. } = match arguments.held {
-        Some(id) => Decoded { events: vec![held(file, &ops, id)?], ..Decoded::default() },
-        None => given(service, arguments, &config)?,
+        Some(id) => {
+            let message = Database::open(file)?.held_message(id)?;
+            let event = ops.event(&message).map_err(Failure::runtime)?;
+            Decoded { events: vec![event], ..Decoded::default() }
+        }
+        None => read_events(service, arguments, &config)?,
     };
     if let Some(conflict) = conflict {
         return Err(Failure::usage(conflict));
@@ -61,62 +67,64 @@ pub fn try_event(service: &Service, file: &Path, arguments: &TryArguments) -> Re
     let mut appliers = HashMap::new();
     for event in &events {
         if !appliers.contains_key(&event.event_type) {
-            appliers.insert(event.event_type.clone(), applier_of(file, &config, &ops, event)?);
+            appliers.insert(event.event_type.clone(), find_applier(file, &config, &ops, event)?);
         }
     }
-    let known: Vec<_> = events.iter().map(|event| known(&config, &store, event)).collect();
-    let tried = rolled_back(&store, &events, |tx, number, context| {
-        appliers[&events[number].event_type].try_on(tx, &context)
+    let claimed: Vec<_> =
+        events.iter().map(|event| outcome_if_claimed(&config, &store, event)).collect();
+    let reports = run_and_roll_back(&store, &events, |tx, number, context| {
+        appliers[&events[number].event_type].dry_run(tx, &context)
     });
-    let tried = tried.map_err(Failure::running)?;
-    for (index, ((event, known), tried)) in events.iter().zip(known).zip(tried).enumerate() {
+    let reports = reports.map_err(Failure::runtime)?;
+    for (index, ((event, claimed), report)) in events.iter().zip(claimed).zip(reports).enumerate() {
         println!("event {:?} of type {:?}", event.id, event.event_type);
-        if let Some(known) = known {
-            println!("{known}; if it were new:");
+        if let Some(claimed) = claimed {
+            println!("{claimed}; if it were new:");
         }
-        tried.print().map_err(|failure| locate(index, failure))?;
-        println!("{}; nothing was changed", known.unwrap_or("it would be applied"));
+        report.print().map_err(|failure| locate(index, failure))?;
+        println!("{}; nothing was changed", claimed.unwrap_or("the event would be applied"));
     }
     skipped.iter().for_each(|note| println!("{note}; it would change nothing"));
     Ok(())
 }
 
-/// What applies an event.
-enum TriedApplier<'a> {
+enum ApplierKind<'a> {
     Declared(&'a DeclaredApplier),
     Function(&'a dyn AnyApplier),
 }
 
-/// What it did.
-enum Tried {
+enum Report {
     Declared(Result<Trial, String>),
-    /// Each statement with its values, and why it failed, if it did.
+    /// The SQL that a Rust applier executed, and its error if it failed.
     Function(Vec<String>, Option<String>),
 }
 
-fn applier_of<'a>(
+fn find_applier<'a>(
     file: &Path,
     config: &'a Config,
     ops: &'a Operations,
     Event { event_type, .. }: &Event,
-) -> Result<TriedApplier<'a>, Failure> {
+) -> Result<ApplierKind<'a>, Failure> {
     let Some(executor) = ops.executors.get(event_type) else {
         let text = format!(
-            "{}: no [[applier]] has event_type = {event_type:?}, and the program has none for it: such an event would be held",
+            "{}: no [[applier]] has event_type = {event_type:?} and no Rust applier handles it; \
+             the event would be held (unknown_type)",
             file.display()
         );
-        return Err(Failure::running(text));
+        return Err(Failure::runtime(text));
     };
     let Some(applier) = config.appliers.iter().find(|applier| applier.event_type() == event_type)
     else {
-        return Ok(TriedApplier::Function(&*executor.applier));
+        return Ok(ApplierKind::Function(&*executor.applier));
     };
     check_statements(config, &ops.store, applier)?;
     match applier.lasting(&ops.store) {
-        None => Ok(TriedApplier::Declared(applier)),
+        None => Ok(ApplierKind::Declared(applier)),
         Some(reason) => {
-            let text = format!("{reason}, so a trial could not be taken back: nothing was tried");
-            Err(Failure::running(text))
+            let text = format!(
+                "cannot dry-run {event_type:?} because its changes might not roll back: {reason}"
+            );
+            Err(Failure::runtime(text))
         }
     }
 }
@@ -132,54 +140,59 @@ fn check_statements(
     }
     let index = config.appliers.iter().position(|other| Arc::ptr_eq(other, applier));
     let key = format!("applier[{}]", index.unwrap_or_default());
-    let tell = |error: &DeclaredApplierError| {
+    let describe = |error: &DeclaredApplierError| {
         config.places.tell(&Problem::new(format!("{key}.{}", error.key), error.reason.as_str()))
     };
-    Err(Failure::running(errors.iter().map(tell).collect::<Vec<_>>().join("\n")))
+    Err(Failure::runtime(errors.iter().map(describe).collect::<Vec<_>>().join("\n")))
 }
 
-/// What would become of a delivery whose event id is claimed. Without hapax's tables nothing is.
-fn known(config: &Config, store: &Store, event: &Event) -> Option<&'static str> {
+/// The outcome if the event id is already claimed. `None` if not, or if hapax's tables are missing.
+fn outcome_if_claimed(config: &Config, store: &Store, event: &Event) -> Option<&'static str> {
     let record = store.read_here(|tx| inspect(tx, &config.consumer, &event.id)).ok()?;
     let applied = record.claim?.claim.digest;
-    Some(match is_of(event, &applied) {
-        true => "it was applied before, so it would change nothing",
-        false => "its id was applied with another payload, so it would be held (conflict)",
+    Some(if is_of(event, &applied) {
+        "the event was applied before, so it would be skipped as a duplicate"
+    } else {
+        "the event id was applied with different content, so the event would be held (conflict)"
     })
 }
 
-/// What the applier does with the event. Nothing of it stays.
-pub fn try_with(applier: &DeclaredApplier, store: &Store, event: &Event) -> Result<Trial, String> {
+pub fn dry_run_event(
+    applier: &DeclaredApplier,
+    store: &Store,
+    event: &Event,
+) -> Result<Trial, String> {
     let show = |tx: &mut DbConnection, _, context: RawEvent<'_>| applier.show(tx, &context);
-    rolled_back(store, std::slice::from_ref(event), show)?.remove(0)
+    run_and_roll_back(store, std::slice::from_ref(event), show)?.remove(0)
 }
 
-impl TriedApplier<'_> {
-    fn try_on(&self, tx: &mut DbConnection, event: &RawEvent<'_>) -> Tried {
+impl ApplierKind<'_> {
+    fn dry_run(&self, tx: &mut DbConnection, event: &RawEvent<'_>) -> Report {
         let applier = match self {
-            Self::Declared(applier) => return Tried::Declared(applier.show(tx, event)),
+            Self::Declared(applier) => return Report::Declared(applier.show(tx, event)),
             Self::Function(applier) => applier,
         };
-        let seen: Arc<Mutex<Vec<String>>> = Arc::default();
-        overhear(tx, &seen);
+        let queries: Arc<Mutex<Vec<String>>> = Arc::default();
+        overhear(tx, &queries);
         let applied = applier.apply(tx, &[*event]);
         tx.set_instrumentation(|_: InstrumentationEvent<'_>| {});
         let failure = match applied {
             Ok(failures) => failures.into_iter().next().map(|failure| failure.reason),
             Err(error) => Some(error.to_string()),
         };
-        let statements = std::mem::take(&mut *seen.lock().unwrap_or_else(PoisonError::into_inner));
-        Tried::Function(statements, failure)
+        let statements =
+            std::mem::take(&mut *queries.lock().unwrap_or_else(PoisonError::into_inner));
+        Report::Function(statements, failure)
     }
 }
 
-/// Runs `work` with each event and its place, in a transaction that is rolled back.
-fn rolled_back<T>(
+/// Runs `work` with each event and its index, in a transaction that is rolled back.
+fn run_and_roll_back<T>(
     store: &Store,
     events: &[Event],
     mut work: impl FnMut(&mut DbConnection, usize, RawEvent<'_>) -> T,
 ) -> Result<Vec<T>, String> {
-    let worked =
+    let result =
         store.transact_framed(store.frame(), |tx, _| -> Result<Infallible, Abort<Vec<T>>> {
             let mut values = Vec::with_capacity(events.len());
             for (number, event) in events.iter().enumerate() {
@@ -187,31 +200,26 @@ fn rolled_back<T>(
                 values.push(work(tx, number, RawEvent::new(event, "try", "try", &emissions)));
                 still_open(tx)?;
             }
-            match tx.database().has_ended_surely() {
-                true => Err(NotCommitted::EndedWithin.into_error().into()),
-                false => Err(Abort::Refused(values)),
+            if tx.database().has_ended_surely() {
+                return Err(NotCommitted::EndedWithin.into_error().into());
             }
+            Err(Abort::Refused(values))
         });
-    match worked.map_err(|error| error.to_string())? {
+    match result.map_err(|error| error.to_string())? {
         Ok(never) => match never {},
         Err(Aborted::Refused(values)) => Ok(values),
         Err(Aborted::Database(error)) if NotCommitted::EndedWithin.is_in(&error.error) => {
-            Err(format!("{error}: what it did before that may have stayed"))
+            Err(format!("{error}; earlier changes may have been committed, so check your tables"))
         }
         Err(Aborted::Database(error)) => Err(error.to_string()),
     }
 }
 
-fn held(file: &Path, ops: &Operations, id: i64) -> Result<Event, Failure> {
-    let tables = Tables::open(file)?;
-    let found = tables.read(|tx, consumer| find_held(tx, consumer, id))?;
-    let Some(message) = found else {
-        return Err(Failure::running(format!("no message {id} is held")));
-    };
-    ops.event(&message).map_err(Failure::running)
-}
-
-fn given(service: &Service, arguments: &TryArguments, config: &Config) -> Result<Decoded, Failure> {
+fn read_events(
+    service: &Service,
+    arguments: &TryArguments,
+    config: &Config,
+) -> Result<Decoded, Failure> {
     let queues = config.queues_for(&service.registry(config).map_err(Failure::usage)?);
     let name = arguments.queue.as_deref().unwrap_or(&queues[0].name);
     let Some(queue) = queues.iter().find(|queue| queue.name == name) else {
@@ -223,56 +231,48 @@ fn given(service: &Service, arguments: &TryArguments, config: &Config) -> Result
         samples.extend(event_file::read_argument(argument)?);
     }
     event_file::decode(&samples, &queue.envelope).map_err(|reason| {
-        Failure::running(format!("{reason}; the queue {name:?} would hold it (malformed)"))
+        Failure::runtime(format!(
+            "{reason}; on queue {name:?} the message would be held (malformed)"
+        ))
     })
 }
 
-/// What would become of an event that fails for this.
-fn outcome(class: ErrorClass) -> &'static str {
-    match class {
-        ErrorClass::Never => "it would be held for a person (rejected); nothing was changed",
-        _ => "it would be tried again, until held.give_up_after; nothing was changed",
-    }
-}
-
-/// Some reasons name their statement.
-fn said(number: usize, reason: &str) -> String {
+fn statement_failure(number: usize, class: ErrorClass, reason: &str) -> Failure {
+    let outcome = match class {
+        ErrorClass::Never => "held for operator action (rejected)",
+        _ => "retried until held.give_up_after",
+    };
+    // Some errors already name their statement.
     let name = format!("statement {number}");
-    match reason.starts_with(&name) {
-        true => format!("{reason}: "),
-        false => format!("{name} fails: {reason}: "),
-    }
+    let prefix = if reason.starts_with(&name) { String::new() } else { format!("{name} failed: ") };
+    let reason = printable(reason);
+    Failure::runtime(format!("{prefix}{reason}; the event would be {outcome}; nothing was changed"))
 }
 
-impl Tried {
+impl Report {
     fn print(&self) -> Result<(), Failure> {
         match self {
-            Self::Declared(Ok(trial)) => print(trial),
-            Self::Declared(Err(reason)) => Err(Failure::running(printable(reason))),
+            Self::Declared(Ok(report)) => print(report),
+            Self::Declared(Err(reason)) => Err(Failure::runtime(printable(reason))),
             Self::Function(statements, failure) => {
                 statements.iter().for_each(|sql| println!("  {sql}"));
-                let text = |reason| {
-                    format!(
-                        "{reason}: it would be rolled back, and tried again or held; nothing was changed"
-                    )
-                };
-                failure
-                    .as_ref()
-                    .map_or(Ok(()), |reason| Err(Failure::running(text(printable(reason)))))
+                let Some(reason) = failure.as_deref().map(printable) else { return Ok(()) };
+                Err(Failure::runtime(format!(
+                    "{reason}; the event would be retried or held; nothing was changed"
+                )))
             }
         }
     }
 }
 
-fn print(trial: &Trial) -> Result<(), Failure> {
-    for (name, from, value, sql_type) in &trial.parameters {
+fn print(report: &Trial) -> Result<(), Failure> {
+    for (name, from, value, sql_type) in &report.parameters {
         println!("  :{name} = {} ({sql_type}), {from}", printable(value));
     }
-    for (index, shown) in trial.statements.iter().enumerate() {
+    for (index, shown) in report.statements.iter().enumerate() {
         match shown {
             Ok(Shown { changed, rows }) => {
-                let unit = if *changed == 1 { "row" } else { "rows" };
-                println!("statement {}: {changed} {unit}", index + 1);
+                println!("statement {}: {}", index + 1, plural(changed, "row"));
                 for row in rows.iter().take(ROWS_SHOWN) {
                     println!("    {}", printable(row));
                 }
@@ -280,15 +280,12 @@ fn print(trial: &Trial) -> Result<(), Failure> {
                     println!("    and {} more", rows.len() - ROWS_SHOWN);
                 }
             }
-            Err((class, reason)) => {
-                let said = said(index + 1, &printable(reason));
-                return Err(Failure::running(format!("{said}{}", outcome(*class))));
-            }
+            Err((class, reason)) => return Err(statement_failure(index + 1, *class, reason)),
         }
     }
-    for message in &trial.messages {
+    for message in &report.messages {
         let Emission { target, event_type, payload, .. } = message;
-        println!("sends {} to {target}: {}", printable(event_type), printable(payload));
+        println!("would send {} to {target}: {}", printable(event_type), printable(payload));
     }
     Ok(())
 }

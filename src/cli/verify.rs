@@ -6,8 +6,9 @@ use clap::Args;
 use diesel::prelude::*;
 use serde_json::json;
 
-use super::Failure;
-use super::tables::Tables;
+use super::database::Database;
+use super::failure::Failure;
+use super::output::plural;
 use crate::outcome::HoldReason;
 use crate::store::{
     DbConnection, HeldFilter, Kind, brief_held, event_type_number, event_types, inspect,
@@ -20,7 +21,7 @@ const SAMPLE_CLAIMS: usize = 1_000;
 
 #[derive(Args)]
 pub struct VerifyArguments {
-    /// One JSON object per line
+    /// Print one JSON object per line
     #[arg(long)]
     json: bool,
 }
@@ -29,21 +30,21 @@ pub struct VerifyArguments {
 type Finding = (&'static str, i64);
 
 pub fn verify(file: &Path, arguments: &VerifyArguments) -> Result<(), Failure> {
-    let tables = Tables::open(file)?;
-    let claims = tables.read(|tx, consumer| check_claims(tx, consumer, tables.store.kind()))?;
-    let findings = [claims, tables.read(check_held)?].concat();
+    let db = Database::open(file)?;
+    let claims = db.read(|tx, consumer| check_claims(tx, consumer, db.store.kind()))?;
+    let findings = [claims, db.read(check_held)?].concat();
     for &(rule, broken) in &findings {
         if arguments.json {
             println!("{}", json!({ "rule": rule, "broken": broken }));
         } else if broken == 0 {
             println!("ok: {rule}");
         } else {
-            println!("BROKEN by {broken} rows: {rule}");
+            println!("BROKEN by {}: {rule}", plural(broken, "row"));
         }
     }
     match findings.iter().filter(|(_, broken)| *broken > 0).count() {
         0 => Ok(()),
-        broken => Err(Failure::running(format!("broken rules: {broken}"))),
+        broken => Err(Failure::runtime(format!("broken rules: {broken}"))),
     }
 }
 

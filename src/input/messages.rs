@@ -10,7 +10,7 @@ use crate::cmq::MAX_MESSAGE_BYTES;
 
 /// One message of an event file.
 pub struct Message {
-    /// The line on which it starts.
+    /// The line on which the message starts.
     pub line: usize,
     pub body: Vec<u8>,
     /// Set for a line that is in none of the known formats.

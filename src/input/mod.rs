@@ -44,18 +44,3 @@ pub fn read_text(path: impl AsRef<Path>) -> io::Result<String> {
     }
     Ok(text.into_owned())
 }
-
-/// Reads the reply to a prompt from standard input. Returns `None` at the end of input.
-#[cfg(feature = "cli")]
-pub fn read_reply() -> io::Result<Option<String>> {
-    use std::io::BufRead;
-
-    const MAX_REPLY_BYTES: usize = 64 << 10;
-    let mut reply = String::new();
-    let length = io::stdin().lock().take(MAX_REPLY_BYTES as u64 + 1).read_line(&mut reply)?;
-    if length > MAX_REPLY_BYTES {
-        let limit = MAX_REPLY_BYTES >> 10;
-        return Err(io::Error::other(format!("the reply is longer than the limit of {limit} KiB")));
-    }
-    Ok((length > 0).then(|| reply.trim().to_owned()))
-}

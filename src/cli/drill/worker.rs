@@ -1,11 +1,12 @@
-//! `hapax drill-worker`: `hapax run` with a fail point armed. For `hapax drill` alone.
+//! `hapax drill-worker`: `hapax run` with a fail point armed. Used only by `hapax drill`.
 
 use std::path::Path;
 use std::time::Duration;
 
 use clap::Args;
 
-use super::super::{Failure, run};
+use crate::cli::failure::Failure;
+use crate::cli::run;
 use crate::service::Service;
 use crate::support::failpoint::{FailAction, FailPoint, arm};
 

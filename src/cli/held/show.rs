@@ -1,8 +1,10 @@
-//! `hapax held show`: the held message beside what was applied.
+//! `hapax held show`: compares a held message with the applied event.
 
-use super::super::Failure;
-use super::super::tables::{Tables, print_columns, printable, printable_lines};
-use super::{next_try, ops};
+use super::list::describe_next_attempt;
+use crate::cli::arguments::ShowArguments;
+use crate::cli::database::Database;
+use crate::cli::failure::Failure;
+use crate::cli::output::{print_columns, print_table, printable, printable_lines};
 use crate::event::Event;
 use crate::executor::short_digest;
 use crate::ops::{Beside, Difference, time, time_utc};
@@ -10,31 +12,26 @@ use crate::outcome::HoldReason;
 use crate::service::Service;
 use crate::store::{HeldMessage, StoredClaim};
 
-pub fn show(
-    service: &Service,
-    tables: &Tables,
-    message: HeldMessage,
-    as_object: bool,
-) -> Result<(), Failure> {
-    let ops = ops(service, tables)?;
-    let beside = tables.read(|tx, _| Beside::look(tx, &ops, message))?;
-    if as_object {
-        let mut object = beside.json();
-        if let Ok(event) = &beside.event {
-            let rule =
-                tables.config.retention.iter().find(|rule| rule.event_type == event.event_type);
+pub fn show(service: &Service, db: &Database, arguments: &ShowArguments) -> Result<(), Failure> {
+    let message = db.held_message(arguments.id)?;
+    let ops = db.operations(service)?;
+    let comparison = db.read(|tx, _| Beside::look(tx, &ops, message))?;
+    if arguments.json {
+        let mut object = comparison.json();
+        if let Ok(event) = &comparison.event {
+            let rule = db.config.retention.iter().find(|rule| rule.event_type == event.event_type);
             let event_time = rule.and_then(|rule| rule.event_time.time_of(event).ok());
             object["incoming"]["event_time"] = event_time.map(time_utc).into();
         }
         println!("{object}");
     } else {
-        print(&beside);
+        print(&comparison);
     }
     Ok(())
 }
 
-fn print(beside: &Beside) {
-    let Beside { message, event, differences, .. } = beside;
+fn print(comparison: &Beside) {
+    let Beside { message, event, differences, .. } = comparison;
     let HeldMessage { id, reason, queue, copies, .. } = message;
     println!(
         "held message {id}: {reason}, queue {queue}, {copies} {}",
@@ -44,20 +41,21 @@ fn print(beside: &Beside) {
         println!("  element {index} of message {}", printable(&message.message_id));
     }
     println!("  {}", printable(&message.detail));
-    println!("  held from {} to {}", time(message.first_held_at), time(message.last_held_at));
-    println!("  next try: {}", next_try(message));
+    println!("  held since {}", time(message.first_held_at));
+    println!("  last updated {}", time(message.last_held_at));
+    println!("  next attempt: {}", describe_next_attempt(message));
     if event.is_ok() && message.reason != HoldReason::Conflict.as_str() {
-        println!("  `hapax try --held {id}` shows what its statements do now");
+        println!("  for a dry run: hapax try --held {id}");
     }
     println!();
     match event {
-        Ok(event) => print_beside(message, event, beside.claim()),
-        Err(reason) => println!("the body is no event: {}", printable(reason)),
+        Ok(event) => print_comparison(message, event, comparison.claim()),
+        Err(reason) => println!("the body is not a valid event: {}", printable(reason)),
     }
     for Difference { pointer, applied, incoming } in differences {
-        let side = |text: &Option<String>| text.as_deref().map_or("(nothing)".into(), printable);
+        let side = |text: &Option<String>| text.as_deref().map_or("(absent)".into(), printable);
         println!(
-            "≠ payload{}: {} was applied, {} came",
+            "≠ payload{}: applied {}, incoming {}",
             printable(pointer),
             side(applied),
             side(incoming)
@@ -66,39 +64,36 @@ fn print(beside: &Beside) {
     println!("\nbody:\n{}", printable_lines(&String::from_utf8_lossy(&message.body)));
 }
 
-fn print_beside(message: &HeldMessage, event: &Event, applied: Option<&StoredClaim>) {
-    let at = |at: Option<_>| at.map_or("-".to_owned(), time_utc);
+fn print_comparison(message: &HeldMessage, event: &Event, applied: Option<&StoredClaim>) {
     let incoming = [
         ("event", event.id.clone()),
         ("type", event.event_type.clone()),
-        ("occurred at", at(event.occurred_at)),
+        ("occurred at", event.occurred_at.map_or("-".to_owned(), time_utc)),
         ("message", message.message_id.clone()),
         ("digest", short_digest(&event.digest.0)),
     ];
     let Some(applied) = applied else {
         println!("the event was not applied");
-        incoming.iter().for_each(|(name, value)| println!("  {name:12}{}", printable(value)));
+        print_columns(incoming.into_iter().map(|(name, value)| [format!("  {name}"), value]));
         return;
     };
-    let then = |at: Option<_>| at.map_or("-".to_owned(), time);
-    let kept = [
+    let stored = [
         event.id.clone(),
         applied.event_type.clone(),
-        then(applied.occurred_at),
+        applied.occurred_at.map_or("-".to_owned(), time),
         applied.message_id.clone(),
         short_digest(&applied.claim.digest),
     ];
-    let mut rows = vec![["", "", "APPLIED", "INCOMING"].map(str::to_owned).to_vec()];
-    for ((name, incoming), kept) in incoming.into_iter().zip(kept) {
-        let mark = if incoming == kept { "" } else { "≠" };
-        let cells = [mark.to_owned(), name.to_owned(), printable(&kept), printable(&incoming)];
-        rows.push(cells.to_vec());
-    }
-    print_columns(&rows);
+    let rows = incoming.into_iter().zip(stored).map(|((name, incoming), stored)| {
+        let mark = if incoming == stored { "" } else { "≠" };
+        [mark.to_owned(), name.to_owned(), stored, incoming]
+    });
+    print_table(["", "", "APPLIED", "INCOMING"], rows);
     println!("  applied at {}", time(applied.processed_at));
     if applied.payload.is_none() {
         println!(
-            "  its payload is not kept; list its event type in payloads.keep to compare the next"
+            "  the applied payload was not stored; add the event type to payloads.keep to compare \
+             payloads in future"
         );
     }
 }

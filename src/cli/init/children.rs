@@ -26,10 +26,10 @@ pub fn matching_table(
 ) -> Option<(String, Vec<Binding>)> {
     let array = normalize(array);
     let array = singular(&array);
-    let entities: Vec<_> = parent.iter().filter_map(|one| entity(&one.column)).collect();
+    let entities: Vec<_> = parent.iter().filter_map(|binding| entity(&binding.column)).collect();
     let entities = entities.join(" ");
     let is_own = |field: &Binding| {
-        parent.iter().all(|one| normalize(&one.column) != normalize(&field.column))
+        parent.iter().all(|binding| normalize(&binding.column) != normalize(&field.column))
     };
     let candidates = bindings_by_table(columns, fields).into_iter().filter_map(|(table, found)| {
         let name = normalize(table);
@@ -55,13 +55,15 @@ pub struct Parent<'a> {
 impl Parent<'_> {
     /// The identifiers that every sample has, named as in a child table.
     fn keys(&self) -> impl Iterator<Item = Binding> {
-        self.bindings.iter().filter(|one| !one.is_optional && one.scalar.is_key()).map(|one| {
-            let mut key = one.clone();
-            if key.column.eq_ignore_ascii_case("id") {
-                key.column = format!("{}_id", singular(self.table));
-            }
-            key
-        })
+        self.bindings.iter().filter(|binding| !binding.is_optional && binding.scalar.is_key()).map(
+            |binding| {
+                let mut key = binding.clone();
+                if key.column.eq_ignore_ascii_case("id") {
+                    key.column = format!("{}_id", singular(self.table));
+                }
+                key
+            },
+        )
     }
 
     /// The link columns for a new child table: the event id, and the key that is named after the
@@ -86,13 +88,15 @@ impl Parent<'_> {
         for column in columns.iter().filter(|column| column.table_name == child) {
             let referenced = column.numbered_as.as_ref().and_then(|to| to.strip_prefix(&prefix));
             let source = match referenced {
-                Some(name) => self.bindings.iter().find(|one| one.column == name),
+                Some(name) => self.bindings.iter().find(|binding| binding.column == name),
                 None => keys.iter().find(|key| normalize(&key.column) == normalize(&column.name)),
             };
             if referenced.is_some() && source.is_none() {
                 return Vec::new();
             }
-            links.extend(source.map(|one| Binding { column: column.name.clone(), ..one.clone() }));
+            links.extend(
+                source.map(|binding| Binding { column: column.name.clone(), ..binding.clone() }),
+            );
         }
         links
     }

@@ -37,7 +37,8 @@ fn words(name: &str) -> Vec<String> {
     spaced.split(|c: char| !c.is_alphanumeric()).map(str::to_lowercase).collect()
 }
 
-/// Whether a value is a time. Digits alone need a telling name, as they may be an account number.
+/// Whether a value is a time. Plain digits could be an account number, so they count only if the
+/// field name suggests a time.
 pub fn is_time(name: &str, value: &Json<'_>) -> bool {
     let Ok(time) = read_time(value, TimeFormat::Auto, Zone::UTC) else { return false };
     if value.as_str().is_some_and(|text| text.contains(':')) {
@@ -66,7 +67,7 @@ pub struct Field<'a> {
 }
 
 impl<'a> Field<'a> {
-    /// The value, if an id or a type can be made of it.
+    /// The value as text, if it is usable as an event id or type.
     pub fn text(&self) -> Option<&'a str> {
         match &self.value.node {
             Node::String(text) if !text.is_empty() => Some(text),
@@ -84,7 +85,7 @@ impl<'a> Field<'a> {
         self.pointer.strip_prefix(ancestor).filter(|rest| rest.starts_with('/'))
     }
 
-    /// Whether it belongs to the message that encloses a split element.
+    /// Whether the field belongs to the message that encloses a split element.
     pub fn is_outer(&self) -> bool {
         self.pointer.starts_with("..")
     }
@@ -110,7 +111,6 @@ impl<'a> Field<'a> {
         is_in(PER_DELIVERY, &self.name)
     }
 
-    /// Whether the name is that of some identifier.
     pub fn is_key(&self) -> bool {
         is_key(self.key)
     }
@@ -153,8 +153,8 @@ impl<'a> Record<'a> {
 }
 
 fn flatten<'a>(json: &'a Json<'a>, parent: &str, depth: usize, fields: &mut Vec<Field<'a>>) {
-    let Node::Object(members) = &json.node else { return };
-    for (key, value) in members {
+    let Node::Object(entries) = &json.node else { return };
+    for (key, value) in entries {
         let pointer = below(parent, key);
         if depth < MAX_DEPTH {
             flatten(value, &pointer, depth + 1, fields);
@@ -169,8 +169,9 @@ pub fn common<'a>(
     test: impl Fn(&Field<'a>) -> bool,
 ) -> Vec<&'a Field<'a>> {
     let Some((first, others)) = records.split_first() else { return Vec::new() };
-    let in_others =
-        |field: &&Field<'_>| others.iter().all(|one| one.get(&field.pointer).is_some_and(&test));
+    let in_others = |field: &&Field<'_>| {
+        others.iter().all(|record| record.get(&field.pointer).is_some_and(&test))
+    };
     first.fields.iter().filter(|field| test(field)).filter(in_others).collect()
 }
 

@@ -9,7 +9,7 @@ use toml::Value;
 
 use super::fields::{Field, Record, common, is_in, named};
 use super::settings::{Choices, Settings, is_pointer, one_or_list, pointer, table};
-use crate::cli::tables::printable;
+use crate::cli::output::printable;
 
 // Lists of normalized field names, best first.
 pub const EVENT_IDS: &str =
@@ -160,12 +160,17 @@ pub fn given_id(choices: &Choices, event_type: &str, is_split: bool) -> Option<I
 }
 
 /// Proposes an id for records of one type.
-pub fn guess_id(records: &[&Record<'_>], of_type: &[String], time: Option<&str>) -> Option<Id> {
+pub fn guess_id(
+    records: &[&Record<'_>],
+    type_pointers: &[String],
+    time: Option<&str>,
+) -> Option<Id> {
     let fields = common(records, |field| !field.is_outer() && field.text().is_some());
     let headers: Vec<_> = fields.iter().copied().filter(|field| field.is_header()).collect();
     let position = |fields: &[&Field<'_>]| log_position(fields).filter(|id| !id.merges(records));
     if changed_table(records).is_some() {
-        let by_row = || guess_change_id(&fields, of_type, time).filter(|id| !id.merges(records));
+        let by_row =
+            || guess_change_id(&fields, type_pointers, time).filter(|id| !id.merges(records));
         return position(&fields).or_else(by_row);
     }
     if let Some(field) = named(&headers, EVENT_IDS) {
@@ -200,22 +205,26 @@ fn log_position(fields: &[&Field<'_>]) -> Option<Id> {
 }
 
 /// A row's key alone would merge all changes of the row.
-fn guess_change_id(fields: &[&Field<'_>], of_type: &[String], time: Option<&str>) -> Option<Id> {
+fn guess_change_id(
+    fields: &[&Field<'_>],
+    type_pointers: &[String],
+    time: Option<&str>,
+) -> Option<Id> {
     // The deepest `id` is the row's; one above it numbers the batch.
     let row = fields.iter().rfind(|field| field.name == "id")?;
-    let pointers = [of_type, &[row.pointer.clone(), time?.to_owned()]].concat();
+    let pointers = [type_pointers, &[row.pointer.clone(), time?.to_owned()]].concat();
     let risk = Some("two changes of one row with the same timestamp get the same id");
     Some(Id { risk, ..Id::of(pointers) })
 }
 
 /// The error for samples without a usable id: the candidates and the flags that choose one.
-pub fn undecided(records: &[&Record<'_>], event_type: &str, time: Option<&str>) -> String {
+pub fn no_id_error(records: &[&Record<'_>], event_type: &str, time: Option<&str>) -> String {
     let mut fields = common(records, |field| field.text().or(field.value.as_str()).is_some());
     fields.sort_by_key(|field| (!field.is_key(), !field.is_time()));
-    let of_type =
+    let suffix =
         if event_type.is_empty() { String::new() } else { format!(" of type {event_type:?}") };
     let mut lines =
-        vec![format!("cannot tell which field of an event{of_type} is its id. Candidates:")];
+        vec![format!("cannot tell which field of an event{suffix} is its id. Candidates:")];
     for field in fields.iter().take(MAX_CANDIDATES) {
         let values: std::collections::HashSet<_> =
             records.iter().map(|record| record.get(&field.pointer).and_then(Field::text)).collect();

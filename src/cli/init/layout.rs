@@ -9,7 +9,7 @@ use crate::cli::event_file::{Sample, check_limits};
 use crate::event::json::{self, Json, Node};
 use crate::event::{Envelope, below};
 
-/// Levels of JSON within a string that are looked for.
+/// Maximum nesting depth of JSON embedded in strings.
 const MAX_DECODE_LEVELS: usize = 3;
 /// Bounds the work, since each candidate for `decode` is tried on all samples.
 const MAX_DECODE_CANDIDATES: usize = 16;
@@ -34,10 +34,10 @@ pub fn decode(
         let before = decoded.len();
         for pointer in found.into_iter().take(MAX_DECODE_CANDIDATES) {
             let pointers = [decoded.clone(), vec![pointer]].concat();
-            let mut trial = settings.clone();
-            trial.set("decode", pointers.clone());
-            if let Ok(read) = documents(samples, &trial) {
-                (*settings, texts, decoded) = (trial, read, pointers);
+            let mut candidate = settings.clone();
+            candidate.set("decode", pointers.clone());
+            if let Ok(read) = documents(samples, &candidate) {
+                (*settings, texts, decoded) = (candidate, read, pointers);
             }
         }
         if decoded.len() == before {
@@ -64,25 +64,25 @@ fn choose_format(
     let mut first_error = None;
     for format in formats {
         for charset in &charsets {
-            let mut trial = settings.clone();
+            let mut candidate = settings.clone();
             if format != "json" {
-                trial.set("format", format);
+                candidate.set("format", format);
             }
             if let Some(charset) = charset {
-                trial.set("charset", *charset);
+                candidate.set("charset", *charset);
             }
             if charset.is_some() && choices.charset.is_none() {
-                trial.warn(
+                candidate.warn(
                     "the samples are not UTF-8, so GBK is assumed. Check the text with `hapax try`; \
                      --charset selects another encoding.",
                 );
             }
             let is_form_guess = format == "form" && choices.format.is_none();
-            match documents(samples, &trial) {
+            match documents(samples, &candidate) {
                 Ok(texts) if is_form_guess && !texts.iter().all(|text| is_plausible_form(text)) => {
                 }
                 Ok(texts) => {
-                    *settings = trial;
+                    *settings = candidate;
                     return Ok(texts);
                 }
                 Err(error) => _ = first_error.get_or_insert(error),
@@ -113,8 +113,8 @@ fn documents(samples: &[Sample], settings: &Settings) -> Result<Vec<String>, Str
 /// Collects the pointers of strings that hold a JSON object or array, plain or in Base64.
 fn find_embedded(json: &Json<'_>, pointer: &str, found: &mut BTreeSet<String>) {
     match &json.node {
-        Node::Object(members) => {
-            for (key, value) in members {
+        Node::Object(entries) => {
+            for (key, value) in entries {
                 find_embedded(value, &below(pointer, key), found);
             }
         }
@@ -151,7 +151,7 @@ pub fn choose_split(messages: &[Json<'_>], choices: &Choices) -> Option<String> 
     let headers = common(&records, |field| field.is_header() && field.text().is_some());
     let has_id = named(&headers, EVENT_IDS).or(named(&headers, "specversion")).is_some();
     let holds_events = |array: &&Field<'_>| {
-        let first = records.iter().find_map(|one| one.get(&array.pointer)?.value.element(0));
+        let first = records.iter().find_map(|record| record.get(&array.pointer)?.value.element(0));
         let Some(element) = first.map(|json| Record::new(json, None)) else { return false };
         let own = common(&[&element], Field::is_header);
         let is_named = is_in(BATCHES, &array.name);

@@ -47,15 +47,15 @@ pub fn propose(samples: &[Sample], choices: &Choices, queue: &str) -> Result<Set
     if is_cloudevents {
         settings.set("preset", "cloudevents");
     }
-    let of_type = identity::choose_type(&records, choices, queue, &mut settings);
+    let type_pointers = identity::choose_type(&records, choices, queue, &mut settings);
     let mut groups = Vec::new();
-    for (event_type, records) in by_type(&records, &of_type, choices)? {
+    for (event_type, records) in by_type(&records, &type_pointers, choices)? {
         let given_time = choices.time.as_deref().map(pointer);
         let time = given_time.clone().or_else(|| guess_time(&records, &[]));
         let id = identity::given_id(choices, &event_type, split.is_some())
             .or_else(|| is_cloudevents.then(|| Id::of(vec!["/source".into(), "/id".into()])))
-            .or_else(|| identity::guess_id(&records, &of_type, time.as_deref()))
-            .ok_or_else(|| identity::undecided(&records, &event_type, time.as_deref()))?;
+            .or_else(|| identity::guess_id(&records, &type_pointers, time.as_deref()))
+            .ok_or_else(|| identity::no_id_error(&records, &event_type, time.as_deref()))?;
         let time = given_time.or_else(|| guess_time(&records, &id.varying(&records)));
         let payload = match &choices.payload {
             Some(given) => pointer(given),
@@ -64,7 +64,7 @@ pub fn propose(samples: &[Sample], choices: &Choices, queue: &str) -> Result<Set
         };
         groups.push(Group { event_type, records, id, time, payload });
     }
-    set_ids(&mut groups, &records, &of_type, &mut settings);
+    set_ids(&mut groups, &records, &type_pointers, &mut settings);
     set_per_type(
         &groups,
         "occurred_at",
@@ -115,12 +115,12 @@ fn records<'a>(
 /// Groups the records, and checks that the flags refer to fields and types that exist.
 fn by_type<'a>(
     records: &[&'a Record<'a>],
-    of_type: &[String],
+    type_pointers: &[String],
     choices: &Choices,
 ) -> Result<Vec<(String, Vec<&'a Record<'a>>)>, String> {
     let mut groups: Vec<(String, Vec<_>)> = Vec::new();
     for record in records {
-        let event_type = record.texts(of_type).unwrap_or_default().join(".");
+        let event_type = record.texts(type_pointers).unwrap_or_default().join(".");
         match groups.iter_mut().find(|(name, _)| *name == event_type) {
             Some((_, group)) => group.push(*record),
             None => groups.push((event_type, vec![*record])),
@@ -197,14 +197,14 @@ fn set_per_type(
 fn set_ids(
     groups: &mut [Group<'_>],
     records: &[&Record<'_>],
-    of_type: &[String],
+    type_pointers: &[String],
     settings: &mut Settings,
 ) {
     for Group { id, .. } in groups.iter_mut() {
         let Some(risk) = id.risk else { continue };
         // The payment and the shipment of one order are different events.
-        if !id.pointers.starts_with(of_type) && id.merges(records) {
-            id.pointers = [of_type, &id.pointers].concat();
+        if !id.pointers.starts_with(type_pointers) && id.merges(records) {
+            id.pointers = [type_pointers, &id.pointers].concat();
         }
         settings.warn(format!(
             "the event id {} is a guess: {risk}. Only the first event with a given id is applied. \
@@ -264,7 +264,8 @@ fn set_ignore(groups: &[Group<'_>], choices: &Choices, settings: &mut Settings) 
         likely.extend(per_delivery.into_iter().filter_map(|field| field.below(payload)));
     }
     let list = |pointers: BTreeSet<&str>| {
-        let left: Vec<_> = pointers.into_iter().filter(|one| !ignored.contains(*one)).collect();
+        let left: Vec<_> =
+            pointers.into_iter().filter(|pointer| !ignored.contains(*pointer)).collect();
         (!left.is_empty()).then(|| left.join(","))
     };
     if let Some(fields) = list(conflicting) {

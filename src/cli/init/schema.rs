@@ -8,15 +8,15 @@ use crate::store::{Column, Kind};
 
 /// Leaves room for a suffix within PostgreSQL's limit of 63 bytes.
 const MAX_NAME_BYTES: usize = 58;
-/// hapax's own tables, and diesel's.
-const NOT_YOURS: [&str; 5] = ["hapax_", "held_", "outbox_", "processed_event", "__diesel"];
+/// Prefixes of the tables that belong to hapax and diesel.
+const INTERNAL_PREFIXES: [&str; 5] = ["hapax_", "held_", "outbox_", "processed_event", "__diesel"];
 
 /// A value with its parameter and column.
 #[derive(Clone, Default)]
 pub struct Binding {
     pub scalar: Scalar,
     pub parameter: String,
-    /// Set if the parameter's name does not lead to the value.
+    /// Set if the field's path cannot be derived from the parameter name.
     pub pointer: Option<String>,
     pub is_optional: bool,
     pub column: String,
@@ -93,9 +93,10 @@ pub fn bindings_by_table<'a>(
     let mut tables: BTreeMap<&str, Vec<Binding>> = BTreeMap::new();
     for Column { table_name, name, .. } in columns {
         let exact = bindings.iter().find(|binding| binding.column.eq_ignore_ascii_case(name));
-        let similar = || bindings.iter().find(|one| normalize(&one.column) == normalize(name));
+        let similar =
+            || bindings.iter().find(|binding| normalize(&binding.column) == normalize(name));
         if let Some(binding) = exact.or_else(similar)
-            && !NOT_YOURS.iter().any(|start| table_name.starts_with(start))
+            && !INTERNAL_PREFIXES.iter().any(|start| table_name.starts_with(start))
         {
             let binding = Binding { column: name.clone(), ..binding.clone() };
             tables.entry(table_name).or_default().push(binding);

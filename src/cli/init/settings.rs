@@ -1,4 +1,4 @@
-//! The flags that override a proposal, and the envelope keys that come out of it.
+//! The flags that override the proposed envelope, and the resulting envelope keys.
 
 use clap::Args;
 use toml::Value;

@@ -1,16 +1,16 @@
-//! A first applier for an event type: it inserts the payload's values into a matching table.
+//! Drafts an applier for each event type that inserts the payload's values into a matching table.
 
 use std::collections::HashSet;
 
 use super::children::{self, Parent};
-use super::quoted as toml;
 use super::schema::{
     Binding, bindings_by_table, create_table, matching_table, quoted, unused_name,
 };
 use super::settings::key;
+use super::template::toml_string;
 use super::values::{Array, Scalar, ValueType, Values, is_identifier, pointer_to};
 use crate::applier::OF_THE_EVENT;
-use crate::cli::tables::printable;
+use crate::cli::output::printable;
 use crate::event::Event;
 use crate::sql::BATCH;
 use crate::store::{Column, Kind};
@@ -59,7 +59,7 @@ impl Draft {
         let (bindings, arrays) = bind(&values, events.len());
         let in_elements = values.arrays.values().flat_map(|array| &array.values.scalars);
         let mut aliases: HashSet<String> =
-            in_elements.flat_map(|one| &one.path).map(|key| key.to_lowercase()).collect();
+            in_elements.flat_map(|item| &item.path).map(|key| key.to_lowercase()).collect();
         let fields: Vec<_> = values
             .arrays
             .iter()
@@ -104,13 +104,13 @@ impl Draft {
                     tables,
                 )
             });
-            let sql = toml(&child.sql(kind));
+            let sql = toml_string(&child.sql(kind));
             loops.push(format!("{{ sql = {sql}, for_each = \":{}\" }}", array.parameter));
             children.push((describe(&array.scalar.path), child.table));
             used.push(array.clone());
             used.extend(child.bindings);
         }
-        let paths = bindings.iter().chain(fields.iter().flatten()).map(|one| &one.scalar.path);
+        let paths = bindings.iter().chain(fields.iter().flatten()).map(|item| &item.scalar.path);
         let unused = paths.filter(|path| used.iter().all(|other| other.scalar.path != **path));
         let left_out = values.left_out.iter().chain(unused).map(|path| describe(path)).collect();
         let (statement, specs) = (parent.sql(kind), specs(&used));
@@ -119,11 +119,11 @@ impl Draft {
 
     /// The `[[applier]]` section.
     pub fn applier(&self) -> String {
-        let mut text = format!("\n[[applier]]\nevent_type = {}\n", toml(&self.event_type));
+        let mut text = format!("\n[[applier]]\nevent_type = {}\n", toml_string(&self.event_type));
         if !self.left_out.is_empty() {
             text += &format!("# Left out: {}. See docs/statements.md.\n", self.left_out.join(", "));
         }
-        let first = toml(&self.statement);
+        let first = toml_string(&self.statement);
         if self.loops.is_empty() {
             text += &format!("sql = {first}\n");
         } else {
@@ -157,7 +157,7 @@ impl Insert {
         bindings
             .extend(bindings_by_table(columns, extra).remove(name.as_str()).unwrap_or_default());
         let mut seen = HashSet::new();
-        bindings.retain(|one| seen.insert(one.column.clone()));
+        bindings.retain(|item| seen.insert(item.column.clone()));
         Self { table: Table::Known(name.clone()), name, bindings }
     }
 
@@ -169,7 +169,7 @@ impl Insert {
         tables: &mut HashSet<String>,
     ) -> Self {
         let (mut parameters, mut columns) = (HashSet::new(), HashSet::new());
-        bindings.retain(|one| parameters.insert(one.parameter.clone()));
+        bindings.retain(|item| parameters.insert(item.parameter.clone()));
         for binding in &mut bindings {
             binding.column = unused_name(&binding.column, &mut columns);
         }
@@ -179,9 +179,9 @@ impl Insert {
     }
 
     fn sql(&self, kind: &Kind) -> String {
-        let into: Vec<_> = self.bindings.iter().map(|one| quoted(&one.column, kind)).collect();
+        let into: Vec<_> = self.bindings.iter().map(|item| quoted(&item.column, kind)).collect();
         let values: Vec<_> =
-            self.bindings.iter().map(|one| format!(":{}", one.parameter)).collect();
+            self.bindings.iter().map(|item| format!(":{}", item.parameter)).collect();
         let name = quoted(&self.name, kind);
         format!("INSERT INTO {name} ({}) VALUES ({})", into.join(", "), values.join(", "))
     }
@@ -190,22 +190,22 @@ impl Insert {
 /// The lines of `[applier.parameters]`. All arrays share `item`, so a line must fit each use.
 fn specs(bindings: &[Binding]) -> Vec<String> {
     let spec = |binding: &Binding| {
-        let uses = || bindings.iter().filter(|one| one.parameter == binding.parameter);
+        let uses = || bindings.iter().filter(|item| item.parameter == binding.parameter);
         let mut parts = Vec::new();
         if let Some(pointer) = &binding.pointer {
-            parts.push(format!("pointer = {}", toml(pointer)));
+            parts.push(format!("pointer = {}", toml_string(pointer)));
         }
-        if uses().all(|one| matches!(one.scalar.value_type, Some(ValueType::Decimal { .. }))) {
+        if uses().all(|item| matches!(item.scalar.value_type, Some(ValueType::Decimal { .. }))) {
             parts.push("type = \"decimal\"".into());
         }
-        if uses().any(|one| one.is_optional) {
+        if uses().any(|item| item.is_optional) {
             parts.push("optional = true".into());
         }
         (!parts.is_empty())
             .then(|| format!("{} = {{ {} }}", key(&binding.parameter), parts.join(", ")))
     };
     let mut seen = HashSet::new();
-    bindings.iter().filter(|one| seen.insert(&one.parameter)).filter_map(spec).collect()
+    bindings.iter().filter(|item| seen.insert(&item.parameter)).filter_map(spec).collect()
 }
 
 /// Gives the scalars and the arrays distinct columns and parameters. Without scalars, the event id
@@ -217,7 +217,7 @@ fn bind(values: &Values, samples: usize) -> (Vec<Binding>, Vec<Binding>) {
         ..Scalar::default()
     });
     let all: Vec<_> = values.scalars.iter().cloned().chain(arrays).collect();
-    let mut parameters = all.iter().map(|one| one.path.join(".").to_lowercase()).collect();
+    let mut parameters = all.iter().map(|item| item.path.join(".").to_lowercase()).collect();
     let mut columns = HashSet::new();
     let bind_one = |scalar: Scalar| {
         let column = unused_name(&scalar.path.join("_"), &mut columns);
@@ -266,7 +266,8 @@ mod tests {
     use crate::event::Envelope;
     use crate::store::KINDS;
 
-    /// The statement, the table that it needs, and what it leaves out, after what is said of its parameters.
+    /// Returns the statement, the proposed table, and the parameter specs followed by omitted
+    /// fields.
     fn draft(payload: &str, columns: &[(&str, &str)]) -> (String, Option<String>, Vec<String>) {
         let body = format!(r#"{{"event_id":"e","event_type":"order.paid","payload":{payload}}}"#);
         let event = Envelope::default().read(&body).unwrap();
@@ -280,15 +281,15 @@ mod tests {
         let kind = KINDS.iter().find(|kind| kind.feature == "sqlite").unwrap();
         let Draft { statement, table, specs, left_out, .. } =
             drafts(&[event], &[], kind, &columns).remove(0);
-        let made = match table {
+        let proposed = match table {
             Table::Known(_) => None,
             Table::New(sql) => Some(sql),
         };
-        (statement, made, [specs, left_out].concat())
+        (statement, proposed, [specs, left_out].concat())
     }
 
     #[test]
-    fn the_payload_goes_into_the_table_that_fits() {
+    fn inserts_into_the_matching_table() {
         let payload = r#"{"order_id":7,"amount":9,"customer":{"name":"x"},"items":[]}"#;
         let tables = [
             ("held_message", "order_id"),
@@ -297,23 +298,23 @@ mod tests {
             ("orders", "order_id"),
             ("orders", "Amount"),
         ];
-        let (statement, made, others) = draft(payload, &tables);
+        let (statement, proposed, others) = draft(payload, &tables);
         assert_eq!(
             statement,
             r#"INSERT INTO "orders" ("order_id", "Amount") VALUES (:order_id, :amount)"#
         );
-        assert_eq!((made, others), (None, vec!["items".into(), "customer.name".into()]));
-        let (_, made, _) =
+        assert_eq!((proposed, others), (None, vec!["items".into(), "customer.name".into()]));
+        let (_, proposed, _) =
             draft(r#"{"id":7,"city":"x","weight":1}"#, &[("users", "id"), ("users", "city")]);
-        assert!(made.is_some(), "a table of other things is left alone");
+        assert!(proposed.is_some(), "an unrelated table must not be chosen");
     }
 
     #[test]
-    fn a_table_is_proposed_where_none_fits() {
+    fn proposes_a_table_if_none_matches() {
         let payload = r#"{"order":7,"total":9.5,"paid":true,"customer":{"id":1},"customer_id":2,"a b":null,"event_id":3}"#;
-        let (statement, made, specs) = draft(payload, &[("log", "amount")]);
+        let (statement, proposed, specs) = draft(payload, &[("log", "amount")]);
         let table = r#"CREATE TABLE "order_paid" ("order" BIGINT, "total" DECIMAL(38, 6), "paid" BOOLEAN, "customer_id" BIGINT, "customer_id_2" BIGINT, "a_b" TEXT, "event_id" BIGINT);"#;
-        assert_eq!(made.as_deref(), Some(table));
+        assert_eq!(proposed.as_deref(), Some(table));
         let expected = "INSERT INTO \"order_paid\" (\"order\", \"total\", \"paid\", \"customer_id\", \"customer_id_2\", \"a_b\", \"event_id\") \
                         VALUES (:order, :total, :paid, :customer.id, :customer_id, :field_a_b, :field_event_id)";
         assert_eq!(statement, expected);

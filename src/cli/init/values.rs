@@ -43,13 +43,13 @@ impl ValueType {
 
 #[derive(Clone, Default)]
 pub struct Scalar {
-    /// The keys that lead to it in the payload.
+    /// The keys from the payload root to this field.
     pub path: Vec<String>,
-    /// `None` if it is null in all samples.
+    /// `None` if the field is null in all samples.
     pub value_type: Option<ValueType>,
-    /// The number of samples in which it has a value.
+    /// The number of samples in which the field has a value.
     pub count: usize,
-    /// The number of samples in which it is `""`.
+    /// The number of samples in which the field is `""`.
     pub empty: usize,
     /// Whether a number in a sample has more digits than a double is sure to keep.
     pub exceeds_double: bool,
@@ -75,7 +75,7 @@ impl Scalar {
 
 #[derive(Default)]
 pub struct Array {
-    /// The number of samples that have it.
+    /// The number of samples that contain the array.
     pub count: usize,
     /// The number of elements in all samples.
     pub elements: usize,
@@ -130,13 +130,13 @@ impl Values {
     fn resolve(&mut self) {
         let Self { scalars, arrays, left_out, objects, .. } = self;
         left_out.extend(arrays.keys().filter(|path| objects.contains(*path)).cloned());
-        scalars.retain_mut(|one| {
-            one.resolve_empty();
-            let is_container = objects.contains(&one.path) || arrays.contains_key(&one.path);
-            if is_container && one.count > 0 {
-                left_out.insert(one.path.clone());
+        scalars.retain_mut(|scalar| {
+            scalar.resolve_empty();
+            let is_container = objects.contains(&scalar.path) || arrays.contains_key(&scalar.path);
+            if is_container && scalar.count > 0 {
+                left_out.insert(scalar.path.clone());
             }
-            !is_container && !left_out.contains(&one.path)
+            !is_container && !left_out.contains(&scalar.path)
         });
         arrays.retain(|path, _| !left_out.contains(path));
     }
@@ -148,21 +148,21 @@ impl Values {
                 return self.collect_array(elements.iter(), path, ignored);
             }
             // PHP encodes a list with gaps as an object.
-            (Node::Object(members), Some(_))
-                if !members.is_empty() && members.iter().all(|(key, _)| is_list_key(key)) =>
+            (Node::Object(entries), Some(_))
+                if !entries.is_empty() && entries.iter().all(|(key, _)| is_list_key(key)) =>
             {
-                return self.collect_array(members.iter().map(|(_, value)| value), path, ignored);
+                return self.collect_array(entries.iter().map(|(_, value)| value), path, ignored);
             }
             // Other numeric keys are data, and differ in the next event.
-            (Node::Object(members), _)
-                if members.iter().any(|(key, _)| key.parse::<u64>().is_ok())
+            (Node::Object(entries), _)
+                if entries.iter().any(|(key, _)| key.parse::<u64>().is_ok())
                     && !path.is_empty() =>
             {
                 return self.leave_out(path);
             }
-            (Node::Object(members), _) => {
+            (Node::Object(entries), _) => {
                 self.objects.insert(path.to_vec());
-                for (key, value) in members {
+                for (key, value) in entries {
                     self.collect(value, &[path, &[key.to_string()]].concat(), ignored);
                 }
                 return;

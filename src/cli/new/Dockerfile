@@ -1,5 +1,5 @@
 # cargo build --release && docker build -t NAME .
-# The image has to be as new as the system that built the program.
+# The base image's glibc must be at least as new as the build machine's.
 FROM debian:stable-slim
 RUN apt-get update && apt-get install -y --no-install-recommends ca-certificates && rm -rf /var/lib/apt/lists/*
 WORKDIR /srv

@@ -1,16 +1,16 @@
-//! `hapax new`: a program of one's own that compiles, passes its tests and runs as it stands.
+//! `hapax new`: creates a Rust project that builds, passes its tests and runs without edits.
 
 use std::path::{Path, PathBuf};
 
 use clap::Args;
 
-use super::Failure;
+use crate::cli::failure::Failure;
 
-/// The version of diesel that goes with this hapax.
+/// Must match the diesel version in hapax's `Cargo.toml`.
 const DIESEL: &str = "2.4";
 
-/// What is written, by path. `NAME` is the program's. `NOW` is the time: two programs may share a database, which knows
-/// migrations by that.
+/// Templates by path. `NAME` becomes the project name. `NOW` becomes a timestamp, so that two
+/// projects sharing a database get distinct migration versions.
 const FILES: &[(&str, &str)] = &[
     ("Cargo.toml", include_str!("Cargo.toml.txt")),
     ("src/main.rs", include_str!("src/main.rs")),
@@ -25,23 +25,23 @@ const FILES: &[(&str, &str)] = &[
 
 #[derive(Args)]
 pub struct NewArguments {
-    /// The program's name, and that of its folder
+    /// The name of the project and its directory
     name: String,
 }
 
 pub fn new(NewArguments { name }: &NewArguments) -> Result<(), Failure> {
-    let is_usual =
-        |letter: char| letter.is_ascii_lowercase() || letter.is_ascii_digit() || letter == '-';
-    if !name.starts_with(|letter: char| letter.is_ascii_lowercase()) || !name.chars().all(is_usual)
-    {
-        let text =
-            format!("{name:?} is no name for a program: use small letters, digits and hyphens");
+    let is_allowed = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-';
+    if !name.starts_with(|c: char| c.is_ascii_lowercase()) || !name.chars().all(is_allowed) {
+        let text = format!(
+            "{name:?} is not a valid project name; use lowercase letters, digits and hyphens, \
+             starting with a letter"
+        );
         return Err(Failure::usage(text));
     }
-    let folder = Path::new(name);
-    if folder.exists() {
+    let directory = Path::new(name);
+    if directory.exists() {
         return Err(Failure::usage(format!(
-            "{name} exists already; choose another name, or remove it"
+            "{name} already exists; remove it, or choose another name"
         )));
     }
     let now = chrono::Local::now().format("%Y-%m-%d-%H%M%S").to_string();
@@ -49,33 +49,34 @@ pub fn new(NewArguments { name }: &NewArguments) -> Result<(), Failure> {
         let path = path.replace("NOW", &now);
         let text =
             text.replace("HAPAX", &dependency()).replace("DIESEL", DIESEL).replace("NAME", name);
-        write(&folder.join(&path), &text).map_err(|error| {
-            Failure::running(format!("{name}/{path} cannot be written: {error}"))
-        })?;
+        write(&directory.join(&path), &text)
+            .map_err(|error| Failure::runtime(format!("cannot write {name}/{path}: {error}")))?;
     }
     println!(
-        "wrote {name}: a program with an applier, its table and its tests\n\n  \
+        "created {name}: a Rust project with an applier, a migration and tests\n\n  \
          cd {name}\n  \
-         cargo test              # is each event applied once, whatever happens?\n  \
-         cargo run -- dev        # runs it with an emulated queue"
+         cargo test              # checks that events are applied exactly once under faults\n  \
+         cargo run -- dev        # runs the service with an emulated queue"
     );
     Ok(())
 }
 
 fn write(path: &PathBuf, text: &str) -> std::io::Result<()> {
-    if let Some(folder) = path.parent() {
-        std::fs::create_dir_all(folder)?;
+    if let Some(directory) = path.parent() {
+        std::fs::create_dir_all(directory)?;
     }
     std::fs::write(path, text)
 }
 
-/// By its path, where hapax was built from a repository: a packaged crate has the file `Cargo.toml.orig`.
+/// A path dependency if hapax was built from a checkout, otherwise a version. Only a packaged
+/// crate contains `Cargo.toml.orig`.
 fn dependency() -> String {
     let source = Path::new(env!("CARGO_MANIFEST_DIR"));
     let is_repository =
         source.join("Cargo.toml").exists() && !source.join("Cargo.toml.orig").exists();
-    match is_repository {
-        true => format!("{{ path = {:?} }}", source.display().to_string()),
-        false => format!("{:?}", env!("CARGO_PKG_VERSION")),
+    if is_repository {
+        format!("{{ path = {:?} }}", source.display().to_string())
+    } else {
+        format!("{:?}", env!("CARGO_PKG_VERSION"))
     }
 }

@@ -1,10 +1,10 @@
-//! Applies events, each once. `cargo run -- help` says what else it can do.
+//! Applies each event exactly once. Run `cargo run -- help` to list the commands.
 
 use diesel::prelude::*;
 use diesel_migrations::{EmbeddedMigrations, embed_migrations};
 use hapax::{Error, Event, Service, Tx};
 
-/// The folder `migrations`: applied at each start, and by `migrate`.
+/// The `migrations` directory, applied at startup and by the `migrate` command.
 const MIGRATIONS: EmbeddedMigrations = embed_migrations!();
 
 diesel::table! {
@@ -21,7 +21,7 @@ struct Awarded {
     points: i64,
 }
 
-/// Runs in the transaction that also says that the event was applied.
+/// Runs in the same transaction that records the event as applied.
 fn award(tx: &mut Tx, event: &Event<Awarded>) -> Result<(), Error> {
     hapax::ensure!(event.points > 0, "points must be positive");
     let changed = diesel::update(account::table.find(event.account_id))
@@ -62,13 +62,14 @@ mod tests {
     }
 
     #[test]
-    fn an_unknown_account_is_for_a_person() {
+    fn event_for_unknown_account_is_held() {
         let verdict = world(service(), "").deliver(&awarded("evt-1", 7, 10));
         assert_eq!(verdict, Verdict::Held("there is no account 7".into()));
     }
 
     #[test]
-    fn whatever_happens_points_are_awarded_once() {
-        exactly_once(service, "", [awarded("evt-1", 1, 10), awarded("evt-2", 1, 5), awarded("evt-3", 2, 1)]);
+    fn points_are_awarded_once_under_faults() {
+        let events = [awarded("evt-1", 1, 10), awarded("evt-2", 1, 5), awarded("evt-3", 2, 1)];
+        exactly_once(service, "", events);
     }
 }

@@ -1,4 +1,4 @@
-//! Where a drill takes place: a database of its own, an emulated queue, and worker processes.
+//! The drill environment: a scratch database, an emulated queue and worker processes.
 
 use std::cell::RefCell;
 use std::io::{BufRead, BufReader};
@@ -11,7 +11,9 @@ use diesel::result::QueryResult;
 use diesel::sql_types::BigInt;
 use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 
-use super::super::{Failure, placeholder_credentials};
+use crate::cli::context::placeholder_credentials;
+use crate::cli::failure::Failure;
+use crate::cli::output::plural;
 use crate::cmq::{Client, Endpoint, MAX_BATCH_MESSAGES};
 use crate::config::Config;
 use crate::emulator::queue::Attributes;
@@ -23,169 +25,166 @@ use crate::store::{
 };
 use crate::support::failpoint::{FailPoint, announcement};
 
-/// Of each worker, and of the drills themselves.
-const CONNECTIONS: u32 = 4;
-/// Longest wait for anything within a drill.
-const PATIENCE: Duration = Duration::from_secs(30);
-/// Tells a worker where the database is.
+/// Pool size of each worker and of the harness.
+const POOL_SIZE: u32 = 4;
+const STEP_TIMEOUT: Duration = Duration::from_secs(30);
+/// Passes the database URL to a worker.
 const DATABASE_VARIABLE: &str = "HAPAX_DRILL_DATABASE";
-/// The queues' visibility time-out: a killed worker's message comes again after it.
+/// A killed worker's message is redelivered after this visibility timeout.
 pub const VISIBILITY_SECONDS: u64 = 2;
 
-/// The database and the emulator of all drills.
-pub struct Stage {
-    folder: tempfile::TempDir,
+/// The scratch database and emulator shared by all drills.
+pub struct Harness {
+    directory: tempfile::TempDir,
     scratch: Scratch,
-    /// To the user's own place, in which the drills' is made.
-    home: Store,
+    /// Connects to the user's database, to create and drop the scratch schema.
+    parent: Store,
     store: Store,
     pub emulator: Emulator,
     client: Client,
 }
 
-impl Stage {
-    /// On the configured database, or on a SQLite file of its own.
+impl Harness {
+    /// Uses a temporary SQLite file if `config` is `None`.
     pub fn set_up(config: Option<&Config>) -> Result<Self, Failure> {
-        let folder = tempfile::tempdir().map_err(Failure::running)?;
+        let directory = tempfile::tempdir().map_err(Failure::runtime)?;
         let name = format!("hapax_drill_{}", std::process::id());
-        let home = match config {
+        let parent = match config {
             Some(config) => config.database.url.clone(),
             None => {
-                let url = format!("sqlite://{}", folder.path().join("app.db").display());
+                let url = format!("sqlite://{}", directory.path().join("app.db").display());
                 url.parse::<DatabaseUrl>().map_err(Failure::usage)?
             }
         };
-        let scratch = Scratch::beside(&home, &name);
-        let (home, store) =
-            (Store::new(home, CONNECTIONS), Store::new(scratch.url.clone(), CONNECTIONS));
+        let scratch = Scratch::beside(&parent, &name);
+        let (parent, store) =
+            (Store::new(parent, POOL_SIZE), Store::new(scratch.url.clone(), POOL_SIZE));
         let emulator = Emulator::start(EmulatorOptions {
             listen: ([127, 0, 0, 1], 0).into(),
             credentials: None,
             queues: Vec::new(),
             topics: Vec::new(),
         })
-        .map_err(Failure::running)?;
-        let endpoint = Endpoint::parse(&emulator.endpoint()).map_err(Failure::running)?;
+        .map_err(Failure::runtime)?;
+        let endpoint = Endpoint::parse(&emulator.endpoint()).map_err(Failure::runtime)?;
         let client =
-            Client::new(endpoint, placeholder_credentials().into()).map_err(Failure::running)?;
-        let stage = Self { folder, scratch, home, store, emulator, client };
-        stage.at_home(|home| stage.scratch.create(home)).map_err(|failure| {
+            Client::new(endpoint, placeholder_credentials().into()).map_err(Failure::runtime)?;
+        let harness = Self { directory, scratch, parent, store, emulator, client };
+        harness.with_parent(|parent| harness.scratch.create(parent)).map_err(|failure| {
             let text = format!(
-                "{}; drills need the right to create a schema (PostgreSQL) or a database (MySQL)",
+                "{}; drills need permission to create a schema (PostgreSQL) or a database (MySQL)",
                 failure.text
             );
             Failure { text, ..failure }
         })?;
-        match stage.furnish() {
-            Ok(()) => Ok(stage),
+        match harness.create_tables() {
+            Ok(()) => Ok(harness),
             Err(failure) => {
-                _ = stage.at_home(|home| stage.scratch.remove(home));
+                _ = harness.with_parent(|parent| harness.scratch.remove(parent));
                 Err(failure)
             }
         }
     }
 
-    fn furnish(&self) -> Result<(), Failure> {
+    fn create_tables(&self) -> Result<(), Failure> {
         let table = "CREATE TABLE drill_account (id BIGINT PRIMARY KEY, balance BIGINT NOT NULL)";
         let work = |connection: &mut DbConnection| {
-            migrate(connection).map_err(Failure::running)?;
-            diesel::sql_query(table).execute(connection).map(drop).map_err(Failure::running)
+            migrate(connection).map_err(Failure::runtime)?;
+            diesel::sql_query(table).execute(connection).map(drop).map_err(Failure::runtime)
         };
-        self.store.run_alone(work).map_err(Failure::running)?
+        self.store.run_alone(work).map_err(Failure::runtime)?
     }
 
-    /// Whether the database has sessions that can be ended.
     pub fn has_sessions(&self) -> bool {
         self.scratch.url.kind().is_server
     }
 
-    /// Removes what [`Self::set_up`] made.
-    pub async fn clear(self) -> Result<(), Failure> {
-        let Self { scratch, home, store, emulator, .. } = self;
+    pub async fn tear_down(self) -> Result<(), Failure> {
+        let Self { scratch, parent, store, emulator, .. } = self;
         emulator.stop().await;
         drop(store);
-        home.run_alone(|connection| scratch.remove(connection))
-            .map_err(Failure::running)?
-            .map_err(Failure::running)
+        parent
+            .run_alone(|connection| scratch.remove(connection))
+            .map_err(Failure::runtime)?
+            .map_err(Failure::runtime)
     }
 
-    /// The next drill's scene.
-    pub fn scene(&self, number: i64) -> Result<Scene<'_>, Failure> {
+    /// Creates the queues and the account for one drill.
+    pub fn fixture(&self, number: i64) -> Result<Fixture<'_>, Failure> {
         let queue = format!("drill-{number}");
         let spec = format!("{queue}:visibility_timeout={VISIBILITY_SECONDS}");
-        let QueueSpec { name, attributes } = spec.parse().map_err(Failure::running)?;
+        let QueueSpec { name, attributes } = spec.parse().map_err(Failure::runtime)?;
         self.emulator
             .with_broker(|broker, now| {
-                broker.create_queue(now, &next(&name), Attributes::default())?;
+                broker.create_queue(now, &target_queue(&name), Attributes::default())?;
                 broker.create_queue(now, &name, attributes).map(drop)
             })
-            .map_err(Failure::running)?;
+            .map_err(Failure::runtime)?;
         let insert = format!("INSERT INTO drill_account VALUES ({number}, 0)");
         let inserted = self.store.transact_here(|tx| diesel::sql_query(&insert).execute(tx));
-        inserted.map_err(Failure::running)?;
-        Ok(Scene { stage: self, number, queue, passed_on: RefCell::default() })
+        inserted.map_err(Failure::runtime)?;
+        Ok(Fixture { harness: self, number, queue, forwarded: RefCell::default() })
     }
 
-    /// Ends all sessions of the drills' database but the one that is used for it.
+    /// Terminates the sessions connected to the scratch database.
     pub fn end_sessions(&self) -> Result<usize, Failure> {
-        self.at_home(|home| self.scratch.end_sessions(home))
+        self.with_parent(|parent| self.scratch.end_sessions(parent))
     }
 
-    fn at_home<T>(
+    fn with_parent<T>(
         &self,
         work: impl FnOnce(&mut DbConnection) -> QueryResult<T>,
     ) -> Result<T, Failure> {
-        self.home.run_alone(work).map_err(Failure::running)?.map_err(Failure::running)
+        self.parent.run_alone(work).map_err(Failure::runtime)?.map_err(Failure::runtime)
     }
 
     fn read<T>(
         &self,
         work: impl FnOnce(&mut DbConnection) -> QueryResult<T>,
     ) -> Result<T, Failure> {
-        self.store.read_here(work).map_err(Failure::running)
+        self.store.read_here(work).map_err(Failure::runtime)
     }
 }
 
 /// One drill's queue, account and consumer.
-pub struct Scene<'a> {
-    pub stage: &'a Stage,
+pub struct Fixture<'a> {
+    pub harness: &'a Harness,
     number: i64,
     queue: String,
-    /// Event ids in the next service's queue, each as often as it came.
-    passed_on: RefCell<Vec<String>>,
+    /// Event ids received by the outbox target, including duplicates.
+    forwarded: RefCell<Vec<String>>,
 }
 
-/// The queue of the next service, to which each event is passed on.
-fn next(queue: &str) -> String {
+/// The queue that the outbox forwards each event to.
+fn target_queue(queue: &str) -> String {
     format!("{queue}-next")
 }
 
-/// What a drill leaves behind.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct State {
     pub balance: i64,
     pub claims: i64,
-    /// Reasons, in the order of the alphabet.
+    /// Hold reasons, sorted.
     pub held: Vec<String>,
-    /// Messages in the queue.
     pub queued: usize,
-    /// Distinct messages that the next service got.
-    pub passed_on: usize,
+    /// Number of distinct messages received by the outbox target.
+    pub forwarded: usize,
 }
 
 impl std::fmt::Display for State {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let Self { balance, claims, held, queued, passed_on } = self;
+        let Self { balance, claims, held, queued, forwarded } = self;
         let held = if held.is_empty() { "nothing".to_owned() } else { held.join(" and ") };
+        let claims = plural(claims, "claim");
         write!(
             f,
-            "balance {balance}, {claims} claims, {held} held, {queued} queued, {passed_on} passed on"
+            "balance {balance}, {claims}, {held} held, {queued} queued, {forwarded} forwarded"
         )
     }
 }
 
-impl Scene<'_> {
-    /// The event `id`, which adds points to the account.
+impl Fixture<'_> {
+    /// Builds an event that adds points to this drill's account.
     pub fn event(&self, id: &str, points: i64) -> String {
         let account = self.number;
         format!(
@@ -193,34 +192,33 @@ impl Scene<'_> {
         )
     }
 
-    /// Sends bodies to the queue.
     pub async fn send(&self, bodies: &[String]) -> Result<(), Failure> {
         let bodies: Vec<&str> = bodies.iter().map(String::as_str).collect();
         for batch in bodies.chunks(MAX_BATCH_MESSAGES) {
-            let sent = self.stage.client.batch_send_message(&self.queue, batch, 0).await;
-            sent.map_err(Failure::running)?;
+            let sent = self.harness.client.batch_send_message(&self.queue, batch, 0).await;
+            sent.map_err(Failure::runtime)?;
         }
         Ok(())
     }
 
     /// Starts a worker; `arguments` arm its fail point.
     pub fn worker(&self, arguments: &[&str]) -> Result<Worker, Failure> {
-        let file = self.configuration()?;
-        let program = std::env::current_exe().map_err(Failure::running)?;
+        let file = self.write_config()?;
+        let program = std::env::current_exe().map_err(Failure::runtime)?;
         let mut command = Command::new(program);
-        // Not in the file, for it may hold a password.
-        command.env(DATABASE_VARIABLE, self.stage.scratch.url.expose());
+        // The URL may contain a password, so keep it out of the file.
+        command.env(DATABASE_VARIABLE, self.harness.scratch.url.expose());
         command.arg("drill-worker").args(arguments).arg("--config").arg(file);
         Worker::start(command)
     }
 
-    fn configuration(&self) -> Result<PathBuf, Failure> {
+    fn write_config(&self) -> Result<PathBuf, Failure> {
         let text = format!(
             r#"
             consumer = "{queue}"
             [database]
             url = "${{{DATABASE_VARIABLE}}}"
-            pool_size = {CONNECTIONS}
+            pool_size = {POOL_SIZE}
             [credentials]
             secret_id = "emulator"
             secret_key = "emulator"
@@ -236,20 +234,19 @@ impl Scene<'_> {
             target = "next"
             [[target]]
             name = "next"
-            queue = "{next}"
+            queue = "{target_queue}"
             endpoint = "{endpoint}"
             timeout = "1s"
             "#,
             queue = self.queue,
-            next = next(&self.queue),
-            endpoint = self.stage.emulator.endpoint(),
+            target_queue = target_queue(&self.queue),
+            endpoint = self.harness.emulator.endpoint(),
         );
-        let file = self.stage.folder.path().join(format!("{}.toml", self.queue));
-        std::fs::write(&file, text).map_err(Failure::running)?;
+        let file = self.harness.directory.path().join(format!("{}.toml", self.queue));
+        std::fs::write(&file, text).map_err(Failure::runtime)?;
         Ok(file)
     }
 
-    /// What there is now.
     pub fn state(&self) -> Result<State, Failure> {
         #[derive(QueryableByName)]
         struct Row {
@@ -264,54 +261,54 @@ impl Scene<'_> {
                  ON t.id = p.event_type WHERE t.consumer = '{consumer}') AS claims
              FROM drill_account WHERE id = {number}"
         );
-        let (row, held) = self.stage.read(|tx| {
+        let (row, held) = self.harness.read(|tx| {
             let row: Row = diesel::sql_query(&sql).get_result(tx)?;
             Ok((row, list_held(tx, consumer, &HeldFilter::default(), 100)?))
         })?;
         let mut held: Vec<String> = held.into_iter().map(|message| message.reason).collect();
         held.sort_unstable();
-        let mut passed_on = self.look_at_next();
-        passed_on.sort_unstable();
-        passed_on.dedup();
-        let (queued, passed_on) = (self.queued(), passed_on.len());
-        Ok(State { balance: row.balance, claims: row.claims, held, queued, passed_on })
+        let mut forwarded = self.receive_forwarded();
+        forwarded.sort_unstable();
+        forwarded.dedup();
+        let (queued, forwarded) = (self.queued(), forwarded.len());
+        Ok(State { balance: row.balance, claims: row.claims, held, queued, forwarded })
     }
 
-    /// Whether something is held that needs no person, or was not passed on yet.
-    fn is_tried_again(&self) -> Result<bool, Failure> {
-        let (held, unsent) = self.stage.read(|tx| {
+    /// Whether a held message awaits an automatic retry, or the outbox is not empty.
+    fn has_pending_work(&self) -> Result<bool, Failure> {
+        let (held, unsent) = self.harness.read(|tx| {
             let held = list_held(tx, &self.queue, &HeldFilter::default(), 100)?;
             Ok((held, list_outgoing(tx, &self.queue, &OutboxFilter::default(), 1)?))
         })?;
         Ok(held.iter().any(|message| message.next_try.is_some()) || !unsent.is_empty())
     }
 
-    /// Messages that the next service got, with copies.
+    /// Number of messages received by the outbox target, including duplicates.
     pub fn copies(&self) -> usize {
-        self.look_at_next().len()
+        self.receive_forwarded().len()
     }
 
-    fn look_at_next(&self) -> Vec<String> {
-        let mut passed_on = self.passed_on.borrow_mut();
-        self.stage.emulator.with_broker(|broker, now| {
-            let Ok(next) = broker.queue(&next(&self.queue)) else { return };
+    fn receive_forwarded(&self) -> Vec<String> {
+        let mut forwarded = self.forwarded.borrow_mut();
+        self.harness.emulator.with_broker(|broker, now| {
+            let Ok(target_queue) = broker.queue(&target_queue(&self.queue)) else { return };
             loop {
-                let received = next.queue.receive(now, MAX_BATCH_MESSAGES);
+                let received = target_queue.queue.receive(now, MAX_BATCH_MESSAGES);
                 if received.is_empty() {
                     return;
                 }
                 for message in received {
-                    _ = next.queue.delete(now, &message.receipt_handle);
+                    _ = target_queue.queue.delete(now, &message.receipt_handle);
                     let event = Envelope::default().read(&String::from_utf8_lossy(&message.body));
-                    passed_on.push(event.map_or("malformed".to_owned(), |event| event.id));
+                    forwarded.push(event.map_or("malformed".to_owned(), |event| event.id));
                 }
             }
         });
-        passed_on.clone()
+        forwarded.clone()
     }
 
     fn queued(&self) -> usize {
-        self.stage.emulator.with_broker(|broker, now| {
+        self.harness.emulator.with_broker(|broker, now| {
             broker.queue(&self.queue).map_or(0, |queue| {
                 let counts = queue.queue.counts(now);
                 counts.active + counts.inactive + counts.delayed
@@ -319,22 +316,22 @@ impl Scene<'_> {
         })
     }
 
-    /// Waits until nothing is left in the queue, and says what there is then.
-    pub async fn settled(&self) -> Result<State, Failure> {
-        // As long as it goes on, however slow the machine is.
-        let (mut left, mut since) = (self.queued(), Instant::now());
-        while (left > 0 || self.is_tried_again()?) && since.elapsed() < PATIENCE {
+    /// Waits for the queue, the retries and the outbox to drain, and returns the final state.
+    pub async fn wait_until_idle(&self) -> Result<State, Failure> {
+        // Progress resets the timeout, so that a slow machine does not fail the drill.
+        let (mut left, mut last_progress) = (self.queued(), Instant::now());
+        while (left > 0 || self.has_pending_work()?) && last_progress.elapsed() < STEP_TIMEOUT {
             tokio::time::sleep(Duration::from_millis(20)).await;
             let before = std::mem::replace(&mut left, self.queued());
             if left != before {
-                since = Instant::now();
+                last_progress = Instant::now();
             }
         }
         self.state()
     }
 }
 
-/// A worker process; it is killed when it is dropped.
+/// A worker process, killed on drop.
 pub struct Worker {
     child: Child,
     lines: UnboundedReceiver<String>,
@@ -343,7 +340,7 @@ pub struct Worker {
 impl Worker {
     fn start(mut command: Command) -> Result<Self, Failure> {
         command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::null());
-        let mut child = command.spawn().map_err(Failure::running)?;
+        let mut child = command.spawn().map_err(Failure::runtime)?;
         let (sender, lines) = unbounded_channel();
         if let Some(output) = child.stdout.take() {
             std::thread::spawn(move || {
@@ -355,9 +352,9 @@ impl Worker {
     }
 
     /// Waits until the worker is at its fail point.
-    pub async fn reaches(&mut self, point: FailPoint) -> Result<(), Failure> {
+    pub async fn wait_for(&mut self, point: FailPoint) -> Result<(), Failure> {
         let expected = announcement(point);
-        let found = tokio::time::timeout(PATIENCE, async {
+        let found = tokio::time::timeout(STEP_TIMEOUT, async {
             while let Some(line) = self.lines.recv().await {
                 if line == expected {
                     return true;
@@ -367,14 +364,13 @@ impl Worker {
         });
         match found.await {
             Ok(true) => Ok(()),
-            _ => Err(Failure::running(format!("the worker did not reach {point:?}"))),
+            _ => Err(Failure::runtime(format!("the worker did not reach {point:?}"))),
         }
     }
 
     /// Kills the worker with SIGKILL.
-    pub fn kill(mut self) {
-        _ = self.child.kill();
-        _ = self.child.wait();
+    pub fn kill(self) {
+        drop(self);
     }
 }
 

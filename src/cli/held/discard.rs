@@ -1,0 +1,89 @@
+//! `hapax held discard`
+
+use std::collections::HashSet;
+
+use clap::Args;
+
+use super::select::load_by_ids;
+use crate::cli::context::operator_name;
+use crate::cli::database::Database;
+use crate::cli::failure::Failure;
+use crate::cli::output::{plural, printable};
+use crate::cli::prompt::confirm;
+use crate::ops::Settlement;
+use crate::service::Service;
+use crate::store::{HeldMessage, Operator};
+
+#[derive(Args)]
+pub struct DiscardArguments {
+    /// Message ids from `hapax held list`
+    #[arg(required = true)]
+    ids: Vec<i64>,
+    /// The reason, for the audit log
+    #[arg(long, default_value = "")]
+    note: String,
+    /// Skip the confirmation prompt
+    #[arg(long)]
+    yes: bool,
+}
+
+pub fn discard(
+    service: &Service,
+    db: &Database,
+    arguments: &DiscardArguments,
+) -> Result<(), Failure> {
+    let ops = db.operations(service)?;
+    let name = operator_name();
+    let operator = Operator { name: &name, note: &arguments.note };
+    let mut already_settled = 0;
+    let mut settled = HashSet::new();
+    for message in load_by_ids(db, &arguments.ids)? {
+        let id = message.id;
+        if !arguments.yes && !confirm_discard(&message)? {
+            println!("{id}: kept");
+            continue;
+        }
+        if let Some(reason) = ops.cannot_settle(&message) {
+            return Err(Failure::runtime(format!(
+                "{id}: cannot discard: this configuration cannot decode the event ({reason}), so \
+                 later copies would not be recognized. Use the configuration that received it; \
+                 nothing was changed"
+            )));
+        }
+        let settlement = ops.settle(&message, operator).map_err(Failure::runtime)?;
+        let text = match settlement {
+            Settlement::Settled => {
+                settled.insert(message.event_id.clone());
+                "discarded; no copy of its event will be applied"
+            }
+            // Copies of one event are held separately if the producer serialized them differently.
+            Settlement::DoneBefore if settled.contains(&message.event_id) => {
+                "discarded together with another copy of its event"
+            }
+            Settlement::Dismissed => "discarded",
+            Settlement::DoneBefore => {
+                already_settled += 1;
+                "the event was applied or discarded before; if you also made its change manually, \
+                 the change was made twice. See `hapax inspect`"
+            }
+            Settlement::Gone => "no longer held",
+        };
+        println!("{id}: {text}");
+    }
+    match already_settled {
+        0 => Ok(()),
+        count => Err(Failure::runtime(format!(
+            "{} already applied or discarded",
+            plural(count, "event")
+        ))),
+    }
+}
+
+fn confirm_discard(message: &HeldMessage) -> Result<bool, Failure> {
+    let HeldMessage { id, queue, reason, event_id, .. } = message;
+    let event = event_id.as_deref().map_or("no event".into(), printable);
+    confirm(&format!(
+        "Discard message {id} ({reason}, {event}, queue {queue})? Its body will be deleted; use \
+         `hapax held export` to save it first."
+    ))
+}

@@ -1,0 +1,165 @@
+//! `hapax held retry`
+
+use std::path::PathBuf;
+
+use clap::Args;
+
+use super::select::{FilterArguments, for_each_matching, load_by_ids};
+use crate::cli::context::operator_name;
+use crate::cli::database::Database;
+use crate::cli::event_file::read_payload;
+use crate::cli::failure::Failure;
+use crate::cli::output::{plural, printable};
+use crate::event::Payload;
+use crate::executor::{Correction, Held};
+use crate::ops::{Operations, Tried};
+use crate::outcome::HoldReason;
+use crate::service::Service;
+use crate::store::{
+    Action, HeldFilter, HeldMessage, Operator, Subject, find_held, list_held, paused, record_audit,
+};
+
+#[derive(Args)]
+pub struct RetryArguments {
+    /// Message ids from `hapax held list`
+    #[arg(
+        required_unless_present = "all",
+        conflicts_with_all = ["all", "queue", "event_type", "reason", "cause", "for_a_person", "state", "older_than"]
+    )]
+    ids: Vec<i64>,
+    /// Retry all messages that match the filters
+    #[arg(long)]
+    all: bool,
+    #[command(flatten)]
+    filter: FilterArguments,
+    /// Confirm that you checked the event was never applied. Required when hapax cannot tell
+    /// (reasons past_horizon and unclear)
+    #[arg(long)]
+    not_applied: bool,
+    /// Like --not-applied, but does not cover messages held as unclear
+    #[arg(long, hide = true)]
+    past_horizon: bool,
+    /// Apply the corrected payload in this JSON file. Other held copies of the event are still
+    /// compared with the original payload
+    #[arg(long, value_name = "FILE", conflicts_with = "all")]
+    payload: Option<PathBuf>,
+    /// The reason, for the audit log
+    #[arg(long, default_value = "")]
+    note: String,
+}
+
+pub fn retry(service: &Service, db: &Database, arguments: &RetryArguments) -> Result<(), Failure> {
+    let ops = db.operations(service)?;
+    let read = |file: &PathBuf| read_payload(&ops, file);
+    let payload = arguments.payload.as_ref().map(read).transpose()?;
+    if payload.is_some() && arguments.ids.len() != 1 {
+        return Err(Failure::usage("--payload requires exactly one message id"));
+    }
+    let selected = load_by_ids(db, &arguments.ids)?;
+    if arguments.all {
+        let filter = arguments.filter.filter();
+        if db.read(|tx, consumer| list_held(tx, consumer, &filter, 1))?.is_empty() {
+            println!("no held messages match the filters");
+            return Ok(());
+        }
+    }
+    if payload.is_none() {
+        audit_retry(db, arguments)?;
+    }
+    let mut still_held = 0;
+    // Messages held after `now` are left to the running service.
+    let (now, paused) = db.read(|tx, consumer| {
+        let now = tx.database().now()?;
+        Ok((now, paused(tx, consumer)?))
+    })?;
+    let is_paused = |message: &HeldMessage| {
+        let subject = message.event_type.clone().map(|name| Subject::EventType(name).to_string());
+        paused.iter().any(|(paused, ..)| Some(paused) == subject.as_ref())
+    };
+    let mut process = |listed: HeldMessage| {
+        let found = db.read(|tx, consumer| find_held(tx, consumer, listed.id))?;
+        let Some(found) = found else {
+            println!("{}: no longer held; another copy of its event was settled", listed.id);
+            return Ok(());
+        };
+        // --not-applied vouches only for the state that the operator saw before this command.
+        let message = HeldMessage { last_held_at: listed.last_held_at.min(now), ..found };
+        if arguments.all && is_paused(&message) {
+            println!("{}: skipped because its type is paused; retry it by id", message.id);
+            still_held += 1;
+            return Ok(());
+        }
+        if arguments.all && message.reason == HoldReason::InHand.as_str() {
+            println!(
+                "{}: skipped because a correction is pending; retry it by id to apply it \
+                 uncorrected",
+                message.id
+            );
+            still_held += 1;
+            return Ok(());
+        }
+        let (is_settled, text) = retry_one(&ops, &message, arguments, payload.as_ref())?;
+        println!("{}: {text}", message.id);
+        still_held += usize::from(!is_settled);
+        Ok(())
+    };
+    if arguments.all {
+        let filter = arguments.filter.filter();
+        let held_before = Some(filter.held_before.map_or(now, |before| before.min(now)));
+        for_each_matching(db, HeldFilter { held_before, ..filter }, &mut process)?;
+    } else {
+        selected.into_iter().try_for_each(&mut process)?;
+    }
+    match still_held {
+        0 => Ok(()),
+        count => Err(Failure::runtime(format!("{} still held", plural(count, "message")))),
+    }
+}
+
+fn audit_retry(db: &Database, arguments: &RetryArguments) -> Result<(), Failure> {
+    let ids: Vec<String> = arguments.ids.iter().map(i64::to_string).collect();
+    let subject = match (arguments.all, arguments.filter.cause) {
+        (false, _) => format!("message/{}", ids.join(", ")),
+        (true, Some(cause)) => format!("cause/{cause}"),
+        (true, None) => "message/all that filters let through".to_owned(),
+    };
+    let operator = Operator { name: &operator_name(), note: &arguments.note };
+    db.write(|tx, consumer| record_audit(tx, consumer, operator, Action::Retried, &subject))
+}
+
+/// Returns whether the retry succeeded, and the result line to print.
+fn retry_one(
+    ops: &Operations,
+    message: &HeldMessage,
+    arguments: &RetryArguments,
+    payload: Option<&Payload>,
+) -> Result<(bool, String), Failure> {
+    let was_not_applied = arguments.not_applied
+        || arguments.past_horizon && message.reason != HoldReason::Unclear.as_str();
+    let name = operator_name();
+    let operator = Operator { name: &name, note: &arguments.note };
+    let correction = payload.map(|payload| Correction { payload, person: operator });
+    let outcome =
+        ops.retry(Held { message, was_not_applied, correction }).map_err(Failure::runtime)?;
+    Ok(match outcome {
+        Tried::Applied if payload.is_some() => {
+            (true, "applied with the corrected payload".to_owned())
+        }
+        Tried::Applied => (true, "applied".to_owned()),
+        Tried::Duplicate if payload.is_some() => {
+            let text = "correction not applied: the event was applied or discarded before; see \
+                `hapax inspect`";
+            (false, text.to_owned())
+        }
+        Tried::Duplicate => (true, "applied before; no longer held".to_owned()),
+        Tried::Held(reason, detail) => {
+            (false, format!("still held ({}): {}", reason.as_str(), printable(&detail)))
+        }
+        Tried::HandedOver => {
+            let text = "scheduled for retry by a running service; this program has no applier for \
+                the event";
+            (true, text.to_owned())
+        }
+        Tried::Refused(reason) => (false, reason.to_owned()),
+    })
+}
