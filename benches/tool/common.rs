@@ -2,6 +2,13 @@
 
 use hapax::cmq::{Client, Credentials, Endpoint};
 
+diesel::table! {
+    account (id) {
+        id -> BigInt,
+        balance -> BigInt,
+    }
+}
+
 /// The emulator accepts any signature, so the credentials are placeholders.
 pub fn client(endpoint: &str) -> Client {
     let credentials = Credentials::new("bench".into(), "bench".to_owned().into(), None);

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use clap::Args;
 
 #[derive(Args)]
-pub struct DelayArguments {
+pub struct DelayArgs {
     /// Loopback port to listen on
     #[arg(long)]
     listen: u16,
@@ -20,11 +20,11 @@ pub struct DelayArguments {
     micros: u64,
 }
 
-pub fn delay(arguments: &DelayArguments) {
-    let one_way = Duration::from_micros(arguments.micros / 2);
-    let listener = TcpListener::bind(("127.0.0.1", arguments.listen)).unwrap();
+pub fn delay(args: &DelayArgs) {
+    let one_way = Duration::from_micros(args.micros / 2);
+    let listener = TcpListener::bind(("127.0.0.1", args.listen)).unwrap();
     for client in listener.incoming().map_while(Result::ok) {
-        let Ok(server) = TcpStream::connect(("127.0.0.1", arguments.to)) else { continue };
+        let Ok(server) = TcpStream::connect(("127.0.0.1", args.to)) else { continue };
         for stream in [&client, &server] {
             stream.set_nodelay(true).unwrap();
         }

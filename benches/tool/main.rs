@@ -12,7 +12,7 @@ use clap::{Parser, Subcommand};
 
 #[derive(Parser)]
 #[command(about)]
-struct Arguments {
+struct Cli {
     #[command(subcommand)]
     command: Command,
 }
@@ -20,26 +20,26 @@ struct Arguments {
 #[derive(Subcommand)]
 enum Command {
     /// Fill a queue, or send to it at a fixed rate
-    Send(send::SendArguments),
+    Send(send::SendArgs),
     /// Run hapax with a Rust applier and measure event latency
-    Serve(serve::ServeArguments),
+    Serve(serve::ServeArgs),
     /// Measure the baseline of one transaction per event, like pgbench
-    OneByOne(one_by_one::OneByOneArguments),
+    OneByOne(one_by_one::OneByOneArgs),
     /// Run a TCP proxy that adds latency
-    Delay(delay::DelayArguments),
+    Delay(delay::DelayArgs),
     /// Run an HTTP server that accepts outbox messages
-    Receive(receive::ReceiveArguments),
+    Receive(receive::ReceiveArgs),
     /// Measure the minimum latency of a single event
-    RoundTrips(round_trips::RoundTripsArguments),
+    RoundTrips(round_trips::RoundTripsArgs),
 }
 
 fn main() {
-    match Arguments::parse().command {
-        Command::Send(arguments) => send::send(arguments),
-        Command::Serve(arguments) => serve::serve(arguments),
-        Command::OneByOne(arguments) => one_by_one::one_by_one(&arguments),
-        Command::Delay(arguments) => delay::delay(&arguments),
-        Command::Receive(arguments) => receive::receive(&arguments),
-        Command::RoundTrips(arguments) => round_trips::round_trips(&arguments),
+    match Cli::parse().command {
+        Command::Send(args) => send::send(args),
+        Command::Serve(args) => serve::serve(args),
+        Command::OneByOne(args) => one_by_one::one_by_one(&args),
+        Command::Delay(args) => delay::delay(&args),
+        Command::Receive(args) => receive::receive(&args),
+        Command::RoundTrips(args) => round_trips::round_trips(&args),
     }
 }

@@ -8,8 +8,10 @@ use diesel::connection::{Connection as _, SimpleConnection};
 use diesel::prelude::*;
 use rand::Rng;
 
+use crate::common::account;
+
 #[derive(Args)]
-pub struct OneByOneArguments {
+pub struct OneByOneArgs {
     #[arg(long)]
     url: String,
     /// Number of concurrent connections
@@ -19,13 +21,6 @@ pub struct OneByOneArguments {
     seconds: u64,
     #[arg(long, default_value_t = 100_000)]
     accounts: i64,
-}
-
-diesel::table! {
-    account (id) {
-        id -> BigInt,
-        balance -> BigInt,
-    }
 }
 
 diesel::table! {
@@ -131,19 +126,17 @@ impl Connection {
     }
 }
 
-pub fn one_by_one(arguments: &OneByOneArguments) {
-    Connection::open(&arguments.url).prepare();
+pub fn one_by_one(args: &OneByOneArgs) {
+    Connection::open(&args.url).prepare();
     let done = AtomicU64::new(0);
     let start = Instant::now();
-    let deadline = start + Duration::from_secs(arguments.seconds);
+    let deadline = start + Duration::from_secs(args.seconds);
     std::thread::scope(|scope| {
-        for client in 0..arguments.clients {
+        for client in 0..args.clients {
             let done = &done;
-            scope.spawn(move || {
-                run_client(&arguments.url, arguments.accounts, client, deadline, done)
-            });
+            scope.spawn(move || run_client(&args.url, args.accounts, client, deadline, done));
         }
     });
     let rate = done.into_inner() as f64 / start.elapsed().as_secs_f64();
-    println!(r#"{{"clients":{},"per_second":{rate:.0}}}"#, arguments.clients);
+    println!(r#"{{"clients":{},"per_second":{rate:.0}}}"#, args.clients);
 }

@@ -9,7 +9,7 @@ use crate::common::quantile;
 use crate::one_by_one::Connection;
 
 #[derive(Args)]
-pub struct RoundTripsArguments {
+pub struct RoundTripsArgs {
     #[arg(long)]
     url: String,
     #[arg(long)]
@@ -21,8 +21,8 @@ pub struct RoundTripsArguments {
     count: u64,
 }
 
-pub fn round_trips(arguments: &RoundTripsArguments) {
-    let RoundTripsArguments { url, endpoint, queue, count } = arguments;
+pub fn round_trips(args: &RoundTripsArgs) {
+    let RoundTripsArgs { url, endpoint, queue, count } = args;
     let mut connection = Connection::open(url);
     connection.prepare();
     let mut micros = Vec::new();

@@ -9,7 +9,7 @@ use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
 #[derive(Args)]
-pub struct SendArguments {
+pub struct SendArgs {
     #[arg(long)]
     endpoint: String,
     #[arg(long, default_value = "orders")]
@@ -51,14 +51,14 @@ const SENDERS: usize = 4;
 const DUPLICATE_WINDOW: u64 = 1_000;
 
 struct Generator {
-    arguments: SendArguments,
+    args: SendArgs,
     next: AtomicU64,
 }
 
 impl Generator {
     /// Reserves up to one batch of message numbers that are due. `None` once all are taken.
     fn take(&self, start: Instant) -> Option<std::ops::Range<u64>> {
-        let SendArguments { messages, rate, batch, .. } = self.arguments;
+        let SendArgs { messages, rate, batch, .. } = self.args;
         let due = match rate {
             None => messages,
             Some(rate) => messages.min((start.elapsed().as_secs_f64() * rate) as u64 + 1),
@@ -74,7 +74,7 @@ impl Generator {
 
     /// The number of the first message with the same event: `message` unless it is a duplicate.
     fn original(&self, message: u64) -> u64 {
-        let SendArguments { seed, duplicates_percent, .. } = self.arguments;
+        let SendArgs { seed, duplicates_percent, .. } = self.args;
         let mut random = StdRng::seed_from_u64(seed ^ message);
         if message > 0 && random.random_range(0..100) < duplicates_percent {
             self.original(random.random_range(message.saturating_sub(DUPLICATE_WINDOW)..message))
@@ -84,17 +84,17 @@ impl Generator {
     }
 
     fn body(&self, message: u64, now_micros: u128) -> String {
-        let arguments = &self.arguments;
-        let number = arguments.first + self.original(message);
+        let args = &self.args;
+        let number = args.first + self.original(message);
         let mut rng = StdRng::seed_from_u64(number);
-        let account = rng.random_range(1..=arguments.accounts);
+        let account = rng.random_range(1..=args.accounts);
         let points = rng.random_range(1..100);
-        let kind = match number % arguments.types {
+        let kind = match number % args.types {
             0 => String::new(),
             n => format!(".{n}"),
         };
         // Duplicates need identical ids, so only `--rate` runs include the send time.
-        let id = match (arguments.rate, arguments.random_ids) {
+        let id = match (args.rate, args.random_ids) {
             (Some(_), _) => format!("evt-{number:010}-{now_micros}"),
             (None, true) => uuid(rng.random()),
             (None, false) => format!("evt-{number:010}"),
@@ -102,7 +102,7 @@ impl Generator {
         let mut body = format!(
             r#"{{"event_id":"{id}","event_type":"points.awarded{kind}","payload":{{"account_id":{account},"points":{points},"note":""#
         );
-        while body.len() + 3 < arguments.body_bytes {
+        while body.len() + 3 < args.body_bytes {
             body.push('x');
         }
         body.push_str("\"}}");
@@ -122,10 +122,10 @@ fn uuid(random: u128) -> String {
     )
 }
 
-pub fn send(arguments: SendArguments) {
-    assert!(arguments.rate.is_none() || arguments.duplicates_percent == 0);
-    let client = crate::common::client(&arguments.endpoint);
-    let generator = Arc::new(Generator { arguments, next: AtomicU64::new(0) });
+pub fn send(args: SendArgs) {
+    assert!(args.rate.is_none() || args.duplicates_percent == 0);
+    let client = crate::common::client(&args.endpoint);
+    let generator = Arc::new(Generator { args, next: AtomicU64::new(0) });
     let start = Instant::now();
     actix::System::new().block_on(async {
         let senders = (0..SENDERS).map(|_| {
@@ -139,7 +139,7 @@ pub fn send(arguments: SendArguments) {
                     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_micros();
                     let bodies: Vec<String> = numbers.map(|n| generator.body(n, now)).collect();
                     let bodies: Vec<&str> = bodies.iter().map(String::as_str).collect();
-                    let queue = &generator.arguments.queue;
+                    let queue = &generator.args.queue;
                     client.batch_send_message(queue, &bodies, 0).await.unwrap();
                 }
             })

@@ -9,10 +9,10 @@ use diesel::prelude::*;
 use hapax::Observation;
 use hapax::{Config, Error, Event, Service, Tx};
 
-use crate::common::quantile;
+use crate::common::{account, quantile};
 
 #[derive(Args)]
-pub struct ServeArguments {
+pub struct ServeArgs {
     #[arg(long)]
     config: std::path::PathBuf,
     /// Register the Rust applier for `points.awarded`
@@ -21,13 +21,6 @@ pub struct ServeArguments {
     /// Measure latencies, and print them at the end
     #[arg(long)]
     latencies: bool,
-}
-
-diesel::table! {
-    account (id) {
-        id -> BigInt,
-        balance -> BigInt,
-    }
 }
 
 #[derive(serde::Deserialize)]
@@ -88,20 +81,20 @@ impl Latencies {
     }
 }
 
-pub fn serve(arguments: ServeArguments) {
+pub fn serve(args: ServeArgs) {
     let mut service = Service::new();
-    if arguments.in_rust {
+    if args.in_rust {
         service = service.on("points.awarded", award);
     }
     let latencies: Arc<Mutex<Latencies>> = Arc::default();
-    if arguments.latencies {
+    if args.latencies {
         let latencies = latencies.clone();
         service = service.observe(Arc::new(move |observation: &Observation<'_>| {
             latencies.lock().unwrap().observe(observation);
         }));
     }
-    service.run(Config::load(&arguments.config).unwrap()).unwrap();
-    if arguments.latencies {
+    service.run(Config::load(&args.config).unwrap()).unwrap();
+    if args.latencies {
         latencies.lock().unwrap().print();
     }
 }

@@ -7,7 +7,7 @@ use clap::Args;
 use super::context::operator_name;
 use super::database::Database;
 use super::event_file::read_payload;
-use super::failure::Failure;
+use super::failure::Result;
 use super::inspect::describe_reapply;
 use super::output::printable;
 use super::prompt::confirm;
@@ -16,7 +16,7 @@ use crate::service::Service;
 use crate::store::{Operator, inspect};
 
 #[derive(Args)]
-pub struct ApplyAgainArguments {
+pub struct ApplyAgainArgs {
     /// The event id (exact match)
     event_id: String,
     /// A JSON file with the payload; required if the original payload was not stored
@@ -33,12 +33,8 @@ pub struct ApplyAgainArguments {
     yes: bool,
 }
 
-pub fn apply_again(
-    service: &Service,
-    file: &Path,
-    arguments: &ApplyAgainArguments,
-) -> Result<(), Failure> {
-    let ApplyAgainArguments { event_id: id, payload, differs, note, yes } = arguments;
+pub fn apply_again(service: &Service, file: &Path, args: &ApplyAgainArgs) -> Result {
+    let ApplyAgainArgs { event_id: id, payload, differs, note, yes } = args;
     let db = &Database::open(file)?;
     let ops = db.operations(service)?;
     let payload = payload.as_ref().map(|file| read_payload(&ops, file));
@@ -54,25 +50,14 @@ pub fn apply_again(
         return Ok(());
     }
     let operator = Operator { name: &operator_name(), note };
-    match ops.apply_again(id, payload, *differs, operator, Some(record.again.len())) {
-        Ok(Again::Applied) => {
-            println!("applied");
-            Ok(())
-        }
-        Ok(Again::DoneBefore) => {
-            println!("the event was already reapplied with this note; nothing was changed");
-            Ok(())
-        }
-        Ok(Again::Refused(reason)) => {
-            Err(Failure::runtime(format!("nothing was changed: {reason}")))
-        }
-        Ok(Again::Unknown(reason)) => Err(Failure::runtime(format!(
-            "{reason}; the outcome is in doubt. Run the same command again: it will not reapply \
-             the event twice"
-        ))),
-        Ok(Again::Unclear(reason)) => Err(Failure::runtime(format!(
-            "{reason}; the outcome is in doubt. Check your tables before reapplying the event"
-        ))),
-        Err(reason) => Err(Failure::runtime(reason)),
+    let in_doubt =
+        |reason, advice| Err(format!("{reason}; the outcome is in doubt. {advice}").into());
+    match ops.apply_again(id, payload, *differs, operator, Some(record.again.len()))? {
+        Again::Applied => println!("applied"),
+        Again::DoneBefore => println!("the event was already reapplied with this note; skipped"),
+        Again::Refused(reason) => return Err(format!("nothing was changed: {reason}").into()),
+        Again::Unknown(reason) => return in_doubt(reason, "It is safe to repeat this command"),
+        Again::Unclear(reason) => return in_doubt(reason, "Check your tables before trying again"),
     }
+    Ok(())
 }

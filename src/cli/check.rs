@@ -5,7 +5,7 @@ use std::path::Path;
 use serde_json::Value;
 
 use super::context::load_config;
-use super::failure::Failure;
+use super::failure::{Failure, Result};
 use super::output::printable;
 use super::preflight::{check_listen_address, key_at_fault, probe_queue};
 use super::try_event::dry_run_event;
@@ -30,7 +30,7 @@ struct Findings {
     notes: Vec<Problem>,
 }
 
-pub fn check(service: &Service, file: &Path) -> Result<(), Failure> {
+pub fn check(service: &Service, file: &Path) -> Result {
     let config = load_config(file)?;
     println!("{}: the configuration is valid", file.display());
     let mut findings = Findings { problems: Vec::new(), notes: config.warnings() };
@@ -103,26 +103,20 @@ fn check_database(config: &Config, store: &Store, findings: &mut Findings) -> bo
 /// Whether the server can use the configured zone. No transaction can begin otherwise.
 fn check_time_zone(store: &Store, findings: &mut Findings) -> bool {
     let key = "database.time_zone";
-    match store.try_connection() {
-        Ok(()) => {
-            findings.notes.extend(store.time_zone_warning().map(|note| Problem::new(key, note)))
-        }
-        Err((error, _)) => {
-            if let Some(reason) = unsupported_time_zone(&error) {
-                findings.problems.push(Problem::new(key, reason));
-                return false;
-            }
-        }
+    if let Err((error, _)) = store.try_connection() {
+        let Some(reason) = unsupported_time_zone(&error) else { return true };
+        findings.problems.push(Problem::new(key, reason));
+        return false;
     }
+    findings.notes.extend(store.time_zone_warning().map(|note| Problem::new(key, note)));
     true
 }
 
 fn check_settings(config: &Config, store: &Store, findings: &mut Findings) {
     let warnings = store.transact_here(|tx| server_concerns(tx, config));
-    let reasons = warnings.unwrap_or_else(|error| vec![error.to_string()]);
-    findings
-        .problems
-        .extend(reasons.into_iter().map(|reason| Problem::new("database.url", reason)));
+    for reason in warnings.unwrap_or_else(|error| vec![error.to_string()]) {
+        findings.problems.push(Problem::new("database.url", reason));
+    }
 }
 
 fn check_appliers(service: &Service, config: &Config, store: &Store, findings: &mut Findings) {
@@ -134,7 +128,7 @@ fn check_appliers(service: &Service, config: &Config, store: &Store, findings: &
         if errors.is_empty() {
             // There is no payload schema to validate against, so let the user spot typos.
             let fields = leaf_pointers(&applier.example(), "").join(", ");
-            let fields = if fields.is_empty() { "none by name" } else { &fields };
+            let fields = if fields.is_empty() { "(no named fields)" } else { &fields };
             println!("applier {}: reads payload fields: {fields}", applier.event_type());
             let can_roll_back = applier.lasting(store).is_none();
             let held = can_roll_back
@@ -230,10 +224,9 @@ fn check_queues_and_targets(config: &Config, findings: &mut Findings) {
             }
         }
         for (index, target) in config.targets.iter().enumerate() {
-            let transport = Transport::new(target, &credentials).map_err(|error| error.to_string());
-            let probe = match transport {
+            let probe = match Transport::new(target, &credentials) {
                 Ok(transport) => transport.reach().await,
-                Err(reason) => Err(reason),
+                Err(error) => Err(error.to_string()),
             };
             match probe {
                 Ok(()) => println!("target {}, {}: reachable", target.name, target.place),

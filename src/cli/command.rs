@@ -21,7 +21,7 @@ const ERROR_WRITE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Applies events from a TDMQ for CMQ queue to a SQL database exactly once.
 #[derive(Parser)]
 #[command(name = "hapax", version, max_term_width = 100)]
-struct Arguments {
+struct Cli {
     /// The configuration file (default: hapax.toml)
     #[arg(long, global = true, value_name = "FILE")]
     config: Option<PathBuf>,
@@ -32,52 +32,64 @@ struct Arguments {
 #[derive(Subcommand)]
 enum Command {
     /// Generate a configuration from sample messages, prompting for missing options
-    Init(init::InitArguments),
+    Init(init::InitArgs),
     /// Create a Rust project with an applier, a migration and tests
-    New(new::NewArguments),
+    New {
+        /// The name of the project and its directory
+        name: String,
+    },
     /// Demonstrate exactly-once processing on an embedded emulator and SQLite
     Demo,
     /// Run the service against emulated queues, creating a sample configuration if none exists
-    Dev(sandbox::SandboxArguments),
+    Dev(sandbox::SandboxArgs),
     /// Consume the configured queues until SIGTERM or SIGINT
     Run,
     /// Run an in-memory CMQ server
-    Emulator(emulator::EmulatorArguments),
+    Emulator(emulator::EmulatorArgs),
     /// Send messages to a queue
-    Send(send::SendArguments),
+    Send(send::SendArgs),
     /// Apply pending database migrations, both hapax's and the program's
     Migrate,
     /// Check the configuration, database, queues and targets
     Check,
     /// Dry-run events: show parameters, statements and changed rows, then roll back
-    Try(try_event::TryArguments),
+    Try(try_event::TryArgs),
     /// Run fault-injection drills with real worker processes against your database
-    Drill(drill::DrillArguments),
+    Drill(drill::DrillArgs),
     #[command(hide = true)]
-    DrillWorker(drill::WorkerArguments),
+    DrillWorker(drill::WorkerArgs),
     /// List, inspect, retry, discard or export held messages
-    Held(held::HeldArguments),
+    #[command(subcommand)]
+    Held(held::HeldCommand),
     /// List, inspect, retry or discard unsent outbox messages
-    Outbox(outbox::OutboxArguments),
+    #[command(subcommand)]
+    Outbox(outbox::OutboxCommand),
     /// Pause a queue, event type or target; without options, list what is paused
-    Pause(pause::PauseArguments),
+    Pause(pause::PauseArgs),
     /// Resume a paused queue, event type or target
-    Resume(pause::PauseArguments),
+    Resume(pause::PauseArgs),
     /// Show whether and when an event was applied, with its held and outbox messages
-    Inspect(inspect::InspectArguments),
+    Inspect(inspect::InspectArgs),
     /// Check hapax's own tables for inconsistent rows
-    Verify(verify::VerifyArguments),
+    Verify {
+        /// Print one JSON object per line
+        #[arg(long)]
+        json: bool,
+    },
     /// Purge claims that are past their retention period; `run` does this every minute
     #[command(hide = true)]
     Purge,
     /// Reapply an event after fixing its applier; the original changes are not undone
-    ApplyAgain(apply_again::ApplyAgainArguments),
+    ApplyAgain(apply_again::ApplyAgainArgs),
     /// Explain a hold reason, CMQ error code or exit code
-    Explain(explain::ExplainArguments),
+    Explain {
+        /// A code such as `rejected`, `4440` or `3`. Omit to list all codes
+        code: Option<String>,
+    },
     /// Print a shell completion script
-    Completions(packaging::CompletionsArguments),
+    Completions { shell: clap_complete::Shell },
     #[command(hide = true)]
-    Man(packaging::ManArguments),
+    Man { directory: PathBuf },
 }
 
 /// Runs the full `hapax` command line with the appliers registered on `service`.
@@ -88,56 +100,47 @@ pub fn main(service: Service) -> ExitCode {
         exit_if_stdout_failed(&panic.to_string());
         eprintln!("{panic}");
     }));
-    let Arguments { config, command } = Arguments::parse();
+    let Cli { config, command } = Cli::parse();
     let is_default_file = config.is_none();
     let file = config.unwrap_or_else(|| "hapax.toml".into());
     let result = match command {
-        Command::Init(arguments) => init::init(&file, arguments),
-        Command::New(arguments) => new::new(&arguments),
+        Command::Init(args) => init::init(&file, args),
+        Command::New { name } => new::new(&name),
         Command::Demo => demo::demo(),
-        Command::Dev(arguments) if arguments.is_requested() => {
-            sandbox::sandbox(&arguments, is_default_file)
-        }
+        Command::Dev(args) if args.is_requested() => sandbox::sandbox(&args, is_default_file),
         Command::Dev(_) => dev::dev(service, &file),
         Command::Run => run::run(service, &file),
-        Command::Emulator(arguments) => emulator::emulator(arguments),
-        Command::Send(arguments) => send::send(&file, arguments),
+        Command::Emulator(args) => emulator::emulator(args),
+        Command::Send(args) => send::send(&file, args),
         Command::Migrate => migrate::migrate(&service, &file),
         Command::Check => check::check(&service, &file),
-        Command::Try(arguments) => try_event::try_event(&service, &file, &arguments),
-        Command::Drill(arguments) => drill::drill(&service, &file, is_default_file, &arguments),
-        Command::DrillWorker(arguments) => drill::worker(service, &file, &arguments),
-        Command::Held(arguments) => held::held(&service, &file, arguments),
-        Command::Outbox(arguments) => outbox::outbox(&file, &arguments),
-        Command::Pause(arguments) => pause::pause(&file, &arguments),
-        Command::Resume(arguments) => pause::resume(&file, &arguments),
-        Command::Inspect(arguments) => inspect::inspect(&file, &arguments),
-        Command::Verify(arguments) => verify::verify(&file, &arguments),
+        Command::Try(args) => try_event::try_event(&service, &file, &args),
+        Command::Drill(args) => drill::drill(&service, &file, is_default_file, &args),
+        Command::DrillWorker(args) => drill::worker(service, &file, &args),
+        Command::Held(args) => held::held(&service, &file, args),
+        Command::Outbox(args) => outbox::outbox(&file, &args),
+        Command::Pause(args) => pause::pause(&file, &args),
+        Command::Resume(args) => pause::resume(&file, &args),
+        Command::Inspect(args) => inspect::inspect(&file, &args),
+        Command::Verify { json } => verify::verify(&file, json),
         Command::Purge => purge::purge(&file),
-        Command::ApplyAgain(arguments) => apply_again::apply_again(&service, &file, &arguments),
-        Command::Explain(arguments) => explain::explain(&arguments),
-        Command::Completions(arguments) => {
-            packaging::completions(Arguments::command(), &arguments);
-            Ok(())
-        }
-        Command::Man(arguments) => packaging::man(Arguments::command(), &arguments),
+        Command::ApplyAgain(args) => apply_again::apply_again(&service, &file, &args),
+        Command::Explain { code } => explain::explain(code.as_deref()),
+        Command::Completions { shell } => packaging::completions(Cli::command(), shell),
+        Command::Man { directory } => packaging::man(Cli::command(), &directory),
     };
-    match result {
-        Ok(()) => ExitCode::SUCCESS,
-        Err(Failure { text, code }) => {
-            // Write from another thread, because a full stderr pipe would block forever.
-            let (done, written) = std::sync::mpsc::channel();
-            std::thread::spawn(move || {
-                let text = printable_lines(&text);
-                let lines = text.lines().filter(|line| !line.is_empty());
-                lines.for_each(|line| _ = writeln!(std::io::stderr(), "hapax: {line}"));
-                _ = done.send(());
-            });
-            match written.recv_timeout(ERROR_WRITE_TIMEOUT) {
-                Ok(()) => ExitCode::from(code),
-                // The log reader has stalled, and a normal exit could block on it too.
-                Err(_) => std::process::exit(code.into()),
-            }
-        }
+    let Err(Failure { text, code }) = result else { return ExitCode::SUCCESS };
+    // Write from another thread, because a full stderr pipe would block forever.
+    let (done, written) = std::sync::mpsc::channel();
+    std::thread::spawn(move || {
+        let text = printable_lines(&text);
+        let lines = text.lines().filter(|line| !line.is_empty());
+        lines.for_each(|line| _ = writeln!(std::io::stderr(), "hapax: {line}"));
+        _ = done.send(());
+    });
+    match written.recv_timeout(ERROR_WRITE_TIMEOUT) {
+        Ok(()) => ExitCode::from(code),
+        // The log reader has stalled, and a normal exit could block on it too.
+        Err(_) => std::process::exit(code.into()),
     }
 }

@@ -3,15 +3,15 @@
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
-use super::failure::Failure;
+use super::failure::{Failure, Result};
 use crate::cmq::Credentials;
 use crate::config::Config;
 
-pub fn load_config(file: &Path) -> Result<Config, Failure> {
+pub fn load_config(file: &Path) -> Result<Config> {
     Config::load(file).map_err(Failure::usage)
 }
 
-pub fn write_config(file: &Path, text: &str) -> Result<(), Failure> {
+pub fn write_config(file: &Path, text: &str) -> Result {
     std::fs::write(file, text)
         .map_err(|error| Failure::usage(format!("cannot write {}: {error}", file.display())))
 }

@@ -5,7 +5,7 @@ use std::path::Path;
 use diesel::result::QueryResult;
 
 use super::context::load_config;
-use super::failure::Failure;
+use super::failure::{Failure, Result};
 use crate::config::Config;
 use crate::ops::Operations;
 use crate::service::Service;
@@ -21,10 +21,10 @@ pub struct Database {
 }
 
 impl Database {
-    pub fn open(file: &Path) -> Result<Self, Failure> {
+    pub fn open(file: &Path) -> Result<Self> {
         let config = load_config(file)?;
         let store = config.store();
-        let reason = match store.run_alone(tables_state).map_err(Failure::runtime)? {
+        let reason = match store.run_alone(tables_state)? {
             Ok(TablesState::UpToDate) => return Ok(Self { config, store }),
             Ok(TablesState::Newer(version)) => newer_tables(version),
             Ok(TablesState::Old) => {
@@ -35,11 +35,11 @@ impl Database {
         Err(Failure::runtime(format!("{}: {reason}", config.database.url)))
     }
 
-    pub fn operations(&self, service: &Service) -> Result<Operations, Failure> {
+    pub fn operations(&self, service: &Service) -> Result<Operations> {
         service.ops(&self.config, self.store.clone()).map_err(Failure::usage)
     }
 
-    pub fn held_message(&self, id: i64) -> Result<HeldMessage, Failure> {
+    pub fn held_message(&self, id: i64) -> Result<HeldMessage> {
         self.read(|tx, consumer| find_held(tx, consumer, id))?.ok_or_else(|| {
             let consumer = &self.config.consumer;
             Failure::runtime(format!(
@@ -52,7 +52,7 @@ impl Database {
     pub fn write<T>(
         &self,
         mut work: impl FnMut(&mut DbConnection, &str) -> QueryResult<T>,
-    ) -> Result<T, Failure> {
+    ) -> Result<T> {
         self.map_error(self.store.transact_here(|tx| work(tx, &self.config.consumer)))
     }
 
@@ -60,11 +60,11 @@ impl Database {
     pub fn read<T>(
         &self,
         work: impl FnOnce(&mut DbConnection, &str) -> QueryResult<T>,
-    ) -> Result<T, Failure> {
+    ) -> Result<T> {
         self.map_error(self.store.read_here(|tx| work(tx, &self.config.consumer)))
     }
 
-    fn map_error<T>(&self, result: Result<T, TransactionError>) -> Result<T, Failure> {
+    fn map_error<T>(&self, result: Result<T, TransactionError>) -> Result<T> {
         result.map_err(|error| match error {
             TransactionError::Store(error) => Failure::runtime(error),
             TransactionError::Database(error) => {

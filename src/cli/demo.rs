@@ -11,17 +11,28 @@ use serde::Deserialize;
 use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 
 use super::context::placeholder_credentials;
-use super::failure::Failure;
+use super::emulator::start_embedded;
+use super::failure::{Failure, Result};
 use super::logging;
 use crate::applier::{Error, Event, Tx};
-use crate::cmq::{Client, CredentialSource, Endpoint};
+use crate::cmq::{CredentialSource, Endpoint};
 use crate::config::{Config, Queue};
-use crate::emulator::{Emulator, EmulatorOptions};
 use crate::service::Service;
 use crate::store::{DatabaseUrl, Store};
 use crate::telemetry::Observation;
 
 const QUEUE: &str = "orders";
+/// `(id, type, points)`
+type SampleEvent = (&'static str, &'static str, i64);
+const AWARD: SampleEvent = ("evt-1", "points.awarded", 10);
+/// Each step's heading, event, and number of observations up to the message's deletion.
+const STEPS: [(&str, SampleEvent, usize); 5] = [
+    ("An event awards 10 points. Its first attempt fails before the commit.", AWARD, 3),
+    ("The same event is delivered again.", AWARD, 2),
+    ("The event is delivered a third time.", AWARD, 2),
+    ("The same event id arrives with 99 points instead of 10.", ("evt-1", "points.awarded", 99), 2),
+    ("An event arrives whose type has no applier.", ("evt-2", "points.burnt", 5), 2),
+];
 const STEP_TIMEOUT: Duration = Duration::from_secs(30);
 
 #[derive(Deserialize)]
@@ -47,17 +58,10 @@ fn award(
     Ok(())
 }
 
-pub fn demo() -> Result<(), Failure> {
+pub fn demo() -> Result {
     let _log = logging::init_with_filter("error")?;
-    let directory = tempfile::tempdir().map_err(Failure::runtime)?;
+    let directory = tempfile::tempdir()?;
     actix::System::new().block_on(run_steps(directory.path()))
-}
-
-struct Step {
-    heading: &'static str,
-    body: String,
-    /// Number of observations to print, up to and including the message's deletion.
-    observations: usize,
 }
 
 fn event(id: &str, event_type: &str, points: i64) -> String {
@@ -65,35 +69,10 @@ fn event(id: &str, event_type: &str, points: i64) -> String {
     format!(r#"{{"event_id":"{id}","event_type":"{event_type}","payload":{payload}}}"#)
 }
 
-fn steps() -> Vec<Step> {
-    let step = |heading, body, observations| Step { heading, body, observations };
-    vec![
-        step(
-            "An event awards 10 points. Its first attempt fails before the commit.",
-            event("evt-1", "points.awarded", 10),
-            3,
-        ),
-        step("The same event is delivered again.", event("evt-1", "points.awarded", 10), 2),
-        step("The event is delivered a third time.", event("evt-1", "points.awarded", 10), 2),
-        step(
-            "The same event id arrives with 99 points instead of 10.",
-            event("evt-1", "points.awarded", 99),
-            2,
-        ),
-        step("An event arrives whose type has no applier.", event("evt-2", "points.burnt", 5), 2),
-    ]
-}
-
-async fn run_steps(directory: &Path) -> Result<(), Failure> {
-    let emulator = Emulator::start(EmulatorOptions {
-        listen: ([127, 0, 0, 1], 0).into(),
-        credentials: None,
-        queues: vec![QUEUE.parse().map_err(Failure::runtime)?],
-        topics: Vec::new(),
-    })
-    .map_err(Failure::runtime)?;
-    let endpoint = Endpoint::parse(&emulator.endpoint()).map_err(Failure::runtime)?;
-    let config = config(directory, endpoint.clone())?;
+async fn run_steps(directory: &Path) -> Result {
+    let (emulator, client) = start_embedded(vec![QUEUE.parse()?])?;
+    let endpoint = Endpoint::parse(&emulator.endpoint())?;
+    let config = config(directory, endpoint)?;
     let store = config.store();
     store
         .transact(|connection| {
@@ -101,8 +80,7 @@ async fn run_steps(directory: &Path) -> Result<(), Failure> {
                 .execute(connection)?;
             diesel::sql_query("INSERT INTO account VALUES (1, 0)").execute(connection)
         })
-        .await
-        .map_err(Failure::runtime)?;
+        .await?;
     let (sender, mut observations) = unbounded_channel();
     let failed_once = AtomicBool::new(false);
     let award = move |tx: &mut Tx, event: &Event<'_, _>| award(tx, event, &failed_once);
@@ -112,22 +90,20 @@ async fn run_steps(directory: &Path) -> Result<(), Failure> {
                 _ = sender.send(text);
             }
         }));
-    let running = service.start(config).map_err(Failure::runtime)?;
-    running.ready().await.map_err(Failure::runtime)?;
-    let client =
-        Client::new(endpoint, placeholder_credentials().into()).map_err(Failure::runtime)?;
+    let running = service.start(config)?;
+    running.ready().await?;
     println!("Account 1 has 0 points.");
-    for step in steps() {
-        println!("\n{}", step.heading);
-        client.send_message(QUEUE, &step.body, 0).await.map_err(Failure::runtime)?;
-        print_observations(&mut observations, step.observations).await?;
+    for (heading, (id, event_type, points), count) in STEPS {
+        println!("\n{}", heading);
+        client.send_message(QUEUE, &event(id, event_type, points), 0).await?;
+        print_observations(&mut observations, count).await?;
     }
     running.drain().await;
     emulator.stop().await;
     report(&store).await
 }
 
-fn config(directory: &Path, endpoint: Endpoint) -> Result<Config, Failure> {
+fn config(directory: &Path, endpoint: Endpoint) -> Result<Config> {
     let url: DatabaseUrl = format!("sqlite://{}", directory.join("demo.db").display())
         .parse()
         .map_err(Failure::usage)?;
@@ -161,10 +137,7 @@ fn describe(observation: &Observation<'_>) -> Option<String> {
     })
 }
 
-async fn print_observations(
-    observations: &mut UnboundedReceiver<String>,
-    count: usize,
-) -> Result<(), Failure> {
+async fn print_observations(observations: &mut UnboundedReceiver<String>, count: usize) -> Result {
     for _ in 0..count {
         match tokio::time::timeout(STEP_TIMEOUT, observations.recv()).await {
             Ok(Some(text)) => println!("  - {text}"),
@@ -184,7 +157,7 @@ struct Totals {
     held: String,
 }
 
-async fn report(store: &Store) -> Result<(), Failure> {
+async fn report(store: &Store) -> Result {
     let totals = store
         .transact(|connection| {
             diesel::sql_query(
@@ -195,8 +168,7 @@ async fn report(store: &Store) -> Result<(), Failure> {
             )
             .get_result::<Totals>(connection)
         })
-        .await
-        .map_err(Failure::runtime)?;
+        .await?;
     let Totals { balance, processed, held } = totals;
     println!("\nFive deliveries changed the balance once. Held: {held}.");
     println!("balance={balance}, processed={processed}");

@@ -9,10 +9,10 @@ use diesel::connection::SimpleConnection;
 use tokio::signal::unix::{SignalKind, signal};
 
 use super::context::{load_config, write_config};
-use super::failure::Failure;
+use super::failure::{Failure, Result};
 use super::init::Template;
-use super::logging;
 use super::output::{config_flag, printable, shell_quote};
+use super::{emulator, logging};
 use crate::config::Config;
 use crate::emulator::{Emulator, EmulatorOptions};
 use crate::outbox::{Place, Target};
@@ -32,7 +32,7 @@ const ACCOUNTS: &str =
     "CREATE TABLE IF NOT EXISTS account (id INTEGER PRIMARY KEY, balance INTEGER NOT NULL);
     INSERT INTO account VALUES (1, 0), (2, 0) ON CONFLICT DO NOTHING";
 
-pub fn dev(service: Service, file: &Path) -> Result<(), Failure> {
+pub fn dev(service: Service, file: &Path) -> Result {
     let is_new = !file.exists();
     if is_new {
         let text = Template::default().render(None) + APPLIER;
@@ -42,22 +42,22 @@ pub fn dev(service: Service, file: &Path) -> Result<(), Failure> {
     let _log = logging::init_with_filter("warn")?;
     if is_new {
         let work = |connection: &mut DbConnection| connection.batch_execute(ACCOUNTS);
-        config.store().run_alone(work).map_err(Failure::runtime)?.map_err(Failure::runtime)?;
+        config.store().run_alone(work)??;
         println!("wrote {} with one queue and one applier", file.display());
         println!("created the table account, with accounts 1 and 2, in the SQLite file app.db");
     }
     actix::System::new().block_on(serve(service, config, &config_flag(file)))
 }
 
-async fn serve(service: Service, config: Config, flag: &str) -> Result<(), Failure> {
+async fn serve(service: Service, config: Config, flag: &str) -> Result {
     let emulators = emulate(&config)?;
     let example = example(&service, &config);
     let database = config.database.url.to_string();
     let queues: Vec<String> =
         config.queues.iter().map(|queue| format!("{} at {}", queue.name, queue.endpoint)).collect();
     let service = service.observe(Arc::new(print_observation));
-    let running = service.start(config).map_err(Failure::runtime)?;
-    running.ready().await.map_err(Failure::runtime)?;
+    let running = service.start(config)?;
+    running.ready().await?;
     println!("queue:    {} (emulated; empty at each start)", queues.join(", "));
     println!("database: {database}");
     if let Some(address) = running.admin_address() {
@@ -66,7 +66,7 @@ async fn serve(service: Service, config: Config, flag: &str) -> Result<(), Failu
     println!("service:  running; Ctrl-C stops it");
     println!("\nSend an event from another terminal:\n");
     println!("  hapax send{flag} {}\n", shell_quote(&example));
-    let mut hangup = signal(SignalKind::hangup()).map_err(Failure::runtime)?;
+    let mut hangup = signal(SignalKind::hangup())?;
     tokio::select! {
         _ = stop_requested() => {}
         // Either the terminal closed or the user expects a reload, which only `run` supports.
@@ -92,7 +92,7 @@ fn example(service: &Service, config: &Config) -> String {
 }
 
 /// Starts one emulator for each address used by a queue or target.
-fn emulate(config: &Config) -> Result<Vec<Emulator>, Failure> {
+fn emulate(config: &Config) -> Result<Vec<Emulator>> {
     // Queue names and topic names, by address.
     let mut by_address: BTreeMap<SocketAddr, [BTreeSet<String>; 2]> = BTreeMap::new();
     for (index, queue) in config.queues.iter().enumerate() {
@@ -101,22 +101,19 @@ fn emulate(config: &Config) -> Result<Vec<Emulator>, Failure> {
         by_address.entry(address).or_default()[0].insert(queue.name_at_endpoint().to_owned());
     }
     for (index, Target { place, .. }) in config.targets.iter().enumerate() {
-        let require_loopback =
-            |address| require_loopback(&format!("target[{index}]"), address, place);
+        let local = |address| require_loopback(&format!("target[{index}]"), address, place);
         match place {
             Place::Queue(endpoint, name) => {
-                by_address.entry(require_loopback(endpoint.loopback())?).or_default()[0]
-                    .insert(name.clone());
+                by_address.entry(local(endpoint.loopback())?).or_default()[0].insert(name.clone());
             }
             Place::Topic(endpoint, name) => {
                 // A topic without a subscriber drops its messages.
                 let subscriber = format!("{name:.50}-subscriber");
-                let [queues, topics] =
-                    by_address.entry(require_loopback(endpoint.loopback())?).or_default();
+                let [queues, topics] = by_address.entry(local(endpoint.loopback())?).or_default();
                 topics.insert(format!("{name}:{subscriber}"));
                 queues.insert(subscriber);
             }
-            Place::Http(place) => drop(require_loopback(loopback(&place.url))?),
+            Place::Http(place) => drop(local(loopback(&place.url))?),
         }
     }
     let start = |(listen, [queues, topics]): (SocketAddr, [BTreeSet<String>; 2])| {
@@ -126,12 +123,8 @@ fn emulate(config: &Config) -> Result<Vec<Emulator>, Failure> {
             queues: queues.iter().map(|name| name.parse()).collect::<Result<_, _>>()?,
             topics: topics.iter().map(|topic| topic.parse()).collect::<Result<_, _>>()?,
         };
-        Emulator::start(options).map_err(|error| {
-            format!(
-                "the emulator cannot listen on {listen}: {error}; free the port, or change \
-                the queue's `endpoint`"
-            )
-        })
+        emulator::start(options)
+            .map_err(|error| format!("{error}; free the port, or change the queue's `endpoint`"))
     };
     by_address.into_iter().map(start).collect::<Result<_, String>>().map_err(Failure::runtime)
 }
@@ -141,7 +134,7 @@ fn require_loopback(
     key: &str,
     address: Option<SocketAddr>,
     place: &dyn std::fmt::Display,
-) -> Result<SocketAddr, Failure> {
+) -> Result<SocketAddr> {
     address.ok_or_else(|| {
         Failure::usage(format!(
             "{key}: {place} is not a loopback address; use one such as http://127.0.0.1:19324 \

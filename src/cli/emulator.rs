@@ -4,14 +4,15 @@ use std::net::SocketAddr;
 
 use clap::Args;
 
-use super::failure::Failure;
+use super::context::placeholder_credentials;
+use super::failure::Result;
 use super::logging;
-use crate::cmq::Credentials;
+use crate::cmq::{Client, Credentials, Endpoint};
 use crate::emulator::{Emulator, EmulatorOptions, QueueSpec, TopicSpec};
 use crate::support::signals::stop_requested;
 
 #[derive(Args)]
-pub struct EmulatorArguments {
+pub struct EmulatorArgs {
     /// Address to listen on; port 0 picks a free one
     #[arg(long, value_name = "ADDRESS", default_value = "127.0.0.1:19324")]
     listen: SocketAddr,
@@ -33,9 +34,9 @@ pub struct EmulatorArguments {
     token: Option<String>,
 }
 
-pub fn emulator(arguments: EmulatorArguments) -> Result<(), Failure> {
+pub fn emulator(args: EmulatorArgs) -> Result {
     let _log = logging::init_with_filter("warn")?;
-    let EmulatorArguments { listen, queues, topics, secret_id, secret_key, token } = arguments;
+    let EmulatorArgs { listen, queues, topics, secret_id, secret_key, token } = args;
     let credentials = secret_id
         .zip(secret_key)
         .map(|(id, key)| Credentials::new(id, key.into(), token.map(Into::into)));
@@ -45,10 +46,7 @@ pub fn emulator(arguments: EmulatorArguments) -> Result<(), Failure> {
     };
     let names: Vec<String> = queues.iter().map(|queue| queue.name.clone()).collect();
     actix::System::new().block_on(async move {
-        let options = EmulatorOptions { listen, credentials, queues, topics };
-        let emulator = Emulator::start(options).map_err(|error| {
-            Failure::runtime(format!("the emulator cannot listen on {listen}: {error}"))
-        })?;
+        let emulator = start(EmulatorOptions { listen, credentials, queues, topics })?;
         println!("listening on {}", emulator.endpoint());
         println!("queues: {}", if names.is_empty() { "none yet".into() } else { names.join(", ") });
         println!("{checked}");
@@ -59,4 +57,17 @@ pub fn emulator(arguments: EmulatorArguments) -> Result<(), Failure> {
         emulator.stop().await;
         Ok(())
     })
+}
+
+/// Starts an emulator that accepts any signature, on a free loopback port.
+pub fn start_embedded(queues: Vec<QueueSpec>) -> Result<(Emulator, Client)> {
+    let listen = ([127, 0, 0, 1], 0).into();
+    let emulator = start(EmulatorOptions { listen, credentials: None, queues, topics: vec![] })?;
+    let endpoint = Endpoint::parse(&emulator.endpoint())?;
+    Ok((emulator, Client::new(endpoint, placeholder_credentials().into())?))
+}
+
+pub fn start(options: EmulatorOptions) -> Result<Emulator, String> {
+    let listen = options.listen;
+    Emulator::start(options).map_err(|e| format!("the emulator cannot listen on {listen}: {e}"))
 }

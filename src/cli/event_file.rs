@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::fs::File;
 use std::path::Path;
 
-use super::failure::Failure;
+use super::failure::{Failure, Result};
 use super::output::printable;
 use crate::event::{Content, Envelope, Event, Malformed, Part, Payload};
 use crate::input::{Message, Messages};
@@ -46,7 +46,7 @@ fn name(path: &Path) -> String {
 }
 
 /// Streams the messages of a file, or of standard input for `-`.
-pub fn open(path: &Path) -> Result<impl Iterator<Item = Result<Sample, String>>, Failure> {
+pub fn open(path: &Path) -> Result<impl Iterator<Item = Result<Sample, String>>> {
     let name = name(path);
     let messages = if path == Path::new("-") {
         Messages::new(std::io::stdin())
@@ -64,10 +64,10 @@ pub fn open(path: &Path) -> Result<impl Iterator<Item = Result<Sample, String>>,
 }
 
 /// Reads all messages of a file. There is at least one.
-pub fn read_all(path: &Path) -> Result<Vec<Sample>, Failure> {
+pub fn read_all(path: &Path) -> Result<Vec<Sample>> {
     let (mut samples, mut bytes) = (Vec::new(), 0);
     for sample in open(path)? {
-        let sample = sample.map_err(Failure::runtime)?;
+        let sample = sample?;
         bytes += sample.body.len();
         check_limits(&sample.origin, samples.len() + 1, bytes).map_err(Failure::usage)?;
         samples.push(sample);
@@ -87,7 +87,7 @@ pub fn is_inline(argument: &str) -> bool {
 }
 
 /// Reads an argument that is a message body, a file name or `-`.
-pub fn read_argument(argument: &str) -> Result<Vec<Sample>, Failure> {
+pub fn read_argument(argument: &str) -> Result<Vec<Sample>> {
     if is_inline(argument) {
         return Ok(vec![Sample::inline(argument)]);
     }
@@ -95,7 +95,7 @@ pub fn read_argument(argument: &str) -> Result<Vec<Sample>, Failure> {
 }
 
 /// Reads a replacement payload from a file that must contain exactly one document.
-pub fn read_payload(ops: &Operations, path: &Path) -> Result<Payload, Failure> {
+pub fn read_payload(ops: &Operations, path: &Path) -> Result<Payload> {
     let mut samples = read_all(path).map_err(|failure| Failure::usage(failure.text))?;
     if let Some(Sample { origin, .. }) = samples.get(1) {
         return Err(Failure::usage(format!("{origin}: expected one document, found a second")));

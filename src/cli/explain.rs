@@ -1,8 +1,6 @@
 //! `hapax explain`: looks up a code in the embedded documentation.
 
-use clap::Args;
-
-use super::failure::Failure;
+use super::failure::{Failure, Result};
 use super::output::print_columns;
 
 /// English and Chinese pages whose tables have codes in the first column.
@@ -14,14 +12,7 @@ const PAGES: [[&str; 2]; 2] = [
     [include_str!("../../docs/codes.md"), include_str!("../../docs/codes.zh-CN.md")],
 ];
 
-#[derive(Args)]
-pub struct ExplainArguments {
-    /// A hold reason, CMQ error code or exit code, such as `rejected`, `4440` or `3`. Omit to list
-    /// all codes
-    code: Option<String>,
-}
-
-pub fn explain(ExplainArguments { code }: &ExplainArguments) -> Result<(), Failure> {
+pub fn explain(code: Option<&str>) -> Result {
     let is_chinese = is_chinese(|name| std::env::var(name).ok());
     let rows = rows(is_chinese);
     let Some(code) = code else {

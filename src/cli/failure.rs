@@ -12,6 +12,8 @@ pub const EXIT_NOT_APPLIED: u8 = 4;
 /// The status that a shell reports for a process killed by SIGPIPE.
 pub const EXIT_BROKEN_PIPE: i32 = 141;
 
+pub type Result<T = (), E = Failure> = std::result::Result<T, E>;
+
 /// A failed subcommand's error message and exit code.
 pub struct Failure {
     pub text: String,
@@ -25,6 +27,13 @@ impl Failure {
 
     pub fn runtime(error: impl ToString) -> Self {
         Self { text: error.to_string(), code: EXIT_FAILURE }
+    }
+}
+
+/// Lets `?` turn any error into a runtime failure.
+impl<E: std::fmt::Display> From<E> for Failure {
+    fn from(error: E) -> Self {
+        Self::runtime(error)
     }
 }
 

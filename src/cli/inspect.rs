@@ -6,7 +6,7 @@ use std::sync::Arc;
 use clap::Args;
 
 use super::database::Database;
-use super::failure::{EXIT_NOT_APPLIED, Failure};
+use super::failure::{EXIT_NOT_APPLIED, Failure, Result};
 use super::outbox;
 use super::output::{printable, printable_lines};
 use crate::applier::DeclaredApplier;
@@ -20,7 +20,7 @@ use crate::store::{
 };
 
 #[derive(Args)]
-pub struct InspectArguments {
+pub struct InspectArgs {
     /// The event id (exact match)
     event_id: String,
     /// Print JSON
@@ -28,13 +28,13 @@ pub struct InspectArguments {
     json: bool,
 }
 
-pub fn inspect(file: &Path, arguments: &InspectArguments) -> Result<(), Failure> {
+pub fn inspect(file: &Path, args: &InspectArgs) -> Result {
     let db = Database::open(file)?;
-    let id = arguments.event_id.as_str();
+    let id = args.event_id.as_str();
     let record = db.read(|tx, consumer| store::inspect(tx, consumer, id))?;
     let declared = db.config.target_names();
     let outbox = db.read(|tx, consumer| unsent(tx, consumer, id, &declared))?;
-    if arguments.json {
+    if args.json {
         let mut object = event_json(id, &record);
         for (index, brief) in record.held.iter().enumerate() {
             if let Some(held) = db.read(|tx, consumer| find_held(tx, consumer, brief.id))? {

@@ -11,7 +11,7 @@ use tracing_subscriber::layer::{Layer, SubscriberExt};
 use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{Registry, reload};
 
-use super::failure::{Failure, exit_if_stdout_failed};
+use super::failure::{Failure, Result, exit_if_stdout_failed};
 use crate::config::{Log, LogFormat};
 use crate::support::escape;
 
@@ -21,12 +21,12 @@ pub struct Logging {
     _guard: WorkerGuard,
 }
 
-pub fn init_with_filter(filter: &str) -> Result<Logging, Failure> {
+pub fn init_with_filter(filter: &str) -> Result<Logging> {
     init(&Log { filter: filter.into(), ..Log::default() })
 }
 
 /// Installs the global subscriber and a hook that logs panics.
-pub fn init(config: &Log) -> Result<Logging, Failure> {
+pub fn init(config: &Log) -> Result<Logging> {
     let (filter, handle) = reload::Layer::new(filter(config)?);
     let (writer, guard) = tracing_appender::non_blocking(std::io::stderr());
     let terminal = std::io::stderr().is_terminal();
@@ -87,7 +87,7 @@ impl Write for EscapedJson {
     }
 }
 
-fn filter(config: &Log) -> Result<Targets, Failure> {
+fn filter(config: &Log) -> Result<Targets> {
     let filter: String = config.filter.split_whitespace().collect();
     filter.parse().map_err(|error| {
         Failure::usage(format!(

@@ -5,7 +5,7 @@
 mod output;
 
 mod apply_again;
-mod arguments;
+mod args;
 mod check;
 mod command;
 mod context;

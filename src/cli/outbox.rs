@@ -6,10 +6,10 @@ use std::path::Path;
 use clap::{Args, Subcommand};
 use serde_json::Value;
 
-use super::arguments::{ListingArguments, ShowArguments};
+use super::args::{ListingArgs, ShowArgs};
 use super::context::operator_name;
 use super::database::Database;
-use super::failure::Failure;
+use super::failure::{Failure, Result};
 use super::output::{plural, printable, printable_lines};
 use super::prompt::confirm;
 use crate::event::hex;
@@ -23,26 +23,20 @@ use crate::store::{
 /// Messages updated per transaction.
 const PAGE_SIZE: i64 = 500;
 
-#[derive(Args)]
-pub struct OutboxArguments {
-    #[command(subcommand)]
-    command: OutboxCommand,
-}
-
 #[derive(Subcommand)]
-enum OutboxCommand {
+pub enum OutboxCommand {
     /// List unsent messages, oldest first
-    List(ListArguments),
+    List(ListArgs),
     /// Show a message with its payload
-    Show(ShowArguments),
+    Show(ShowArgs),
     /// Schedule messages for immediate retry
-    Retry(SelectionArguments),
+    Retry(SelectionArgs),
     /// Discard messages without sending them
-    Discard(DiscardArguments),
+    Discard(DiscardArgs),
 }
 
 #[derive(Args)]
-struct FilterArguments {
+pub struct FilterArgs {
     /// Only messages for this target
     #[arg(long)]
     target: Option<String>,
@@ -51,7 +45,7 @@ struct FilterArguments {
     for_a_person: bool,
 }
 
-impl FilterArguments {
+impl FilterArgs {
     fn filter(&self) -> OutboxFilter {
         let Self { target, for_a_person } = self;
         let for_a_person = for_a_person.then_some(true);
@@ -60,15 +54,15 @@ impl FilterArguments {
 }
 
 #[derive(Args)]
-struct ListArguments {
+pub struct ListArgs {
     #[command(flatten)]
-    filter: FilterArguments,
+    filter: FilterArgs,
     #[command(flatten)]
-    listing: ListingArguments,
+    listing: ListingArgs,
 }
 
 #[derive(Args)]
-struct SelectionArguments {
+pub struct SelectionArgs {
     /// Message ids from `hapax outbox list`
     #[arg(required_unless_present = "all", conflicts_with_all = ["all", "target", "for_a_person"])]
     ids: Vec<i64>,
@@ -76,13 +70,13 @@ struct SelectionArguments {
     #[arg(long)]
     all: bool,
     #[command(flatten)]
-    filter: FilterArguments,
+    filter: FilterArgs,
 }
 
 #[derive(Args)]
-struct DiscardArguments {
+pub struct DiscardArgs {
     #[command(flatten)]
-    selection: SelectionArguments,
+    selection: SelectionArgs,
     /// The reason, for the audit log
     #[arg(long, default_value = "")]
     note: String,
@@ -91,22 +85,22 @@ struct DiscardArguments {
     yes: bool,
 }
 
-pub fn outbox(file: &Path, arguments: &OutboxArguments) -> Result<(), Failure> {
+pub fn outbox(file: &Path, command: &OutboxCommand) -> Result {
     let db = Database::open(file)?;
-    match &arguments.command {
-        OutboxCommand::List(arguments) => list(&db, arguments),
-        OutboxCommand::Show(arguments) => show(&db, arguments),
-        OutboxCommand::Retry(arguments) => retry(&db, arguments),
-        OutboxCommand::Discard(arguments) => discard(&db, arguments),
+    match command {
+        OutboxCommand::List(args) => list(&db, args),
+        OutboxCommand::Show(args) => show(&db, args),
+        OutboxCommand::Retry(args) => retry(&db, args),
+        OutboxCommand::Discard(args) => discard(&db, args),
     }
 }
 
-fn retry(db: &Database, arguments: &SelectionArguments) -> Result<(), Failure> {
-    let (changed, selected) = update_selected(db, arguments, &|ids| {
+fn retry(db: &Database, args: &SelectionArgs) -> Result {
+    let (changed, selected) = update_selected(db, args, &|ids| {
         db.write(|tx, consumer| send_again(tx, consumer, ids, LONGEST_LEASE))
     })?;
     if changed > 0 {
-        audit_retry(db, arguments)?;
+        audit_retry(db, args)?;
     }
     println!("{} scheduled for retry by the running service", plural(changed, "message"));
     if changed < selected {
@@ -115,7 +109,7 @@ fn retry(db: &Database, arguments: &SelectionArguments) -> Result<(), Failure> {
         println!("skipped {skipped} possibly in flight; the next attempt is within {seconds} s");
     }
     let is_selected =
-        |name: &String| arguments.filter.target.as_ref().is_none_or(|target| target == name);
+        |name: &String| args.filter.target.as_ref().is_none_or(|target| target == name);
     for target in db.read(paused_targets)?.keys().filter(|name| is_selected(name)) {
         println!(
             "target {target} is paused; to send its messages, run `hapax resume --target {target}`"
@@ -129,8 +123,8 @@ fn retry(db: &Database, arguments: &SelectionArguments) -> Result<(), Failure> {
     Ok(())
 }
 
-fn discard(db: &Database, arguments: &DiscardArguments) -> Result<(), Failure> {
-    let DiscardArguments { selection, note, yes } = arguments;
+fn discard(db: &Database, args: &DiscardArgs) -> Result {
+    let DiscardArgs { selection, note, yes } = args;
     if !yes && !confirm("Discard these messages? They will be deleted without being sent.")? {
         println!("kept");
         return Ok(());
@@ -153,9 +147,9 @@ fn discard(db: &Database, arguments: &DiscardArguments) -> Result<(), Failure> {
     }
 }
 
-fn audit_retry(db: &Database, arguments: &SelectionArguments) -> Result<(), Failure> {
-    let ids: Vec<String> = arguments.ids.iter().map(i64::to_string).collect();
-    let subject = match (arguments.all, &arguments.filter.target) {
+fn audit_retry(db: &Database, args: &SelectionArgs) -> Result {
+    let ids: Vec<String> = args.ids.iter().map(i64::to_string).collect();
+    let subject = match (args.all, &args.filter.target) {
         (false, _) => format!("outbox/{}", ids.join(", ")),
         (true, Some(target)) => format!("outbox/all to {target}"),
         (true, None) => "outbox/all".to_owned(),
@@ -164,7 +158,7 @@ fn audit_retry(db: &Database, arguments: &SelectionArguments) -> Result<(), Fail
     db.write(|tx, consumer| record_audit(tx, consumer, operator, Action::Retried, &subject))
 }
 
-fn list(db: &Database, ListArguments { filter, listing }: &ListArguments) -> Result<(), Failure> {
+fn list(db: &Database, ListArgs { filter, listing }: &ListArgs) -> Result {
     let filter = filter.filter();
     let read = |limit| db.read(|tx, consumer| list_outgoing(tx, consumer, &filter, limit));
     let paused = db.read(paused_targets)?;
@@ -193,11 +187,11 @@ fn list(db: &Database, ListArguments { filter, listing }: &ListArguments) -> Res
     Ok(())
 }
 
-fn show(db: &Database, arguments: &ShowArguments) -> Result<(), Failure> {
-    let id = arguments.id;
+fn show(db: &Database, args: &ShowArgs) -> Result {
+    let id = args.id;
     let found = db.read(|tx, consumer| outgoing(tx, consumer, id))?;
     let Some((message, payload)) = found else { return Err(not_found(id)) };
-    if arguments.json {
+    if args.json {
         let mut object = message.json();
         object["payload"] = serde_json::from_str(&payload).unwrap_or(Value::Null);
         println!("{object}");
@@ -231,21 +225,18 @@ pub fn summary(message: &OutboxMessage) -> String {
 /// Calls `work` with the selected ids, one page at a time. Returns `(changed, selected)` counts.
 fn update_selected(
     db: &Database,
-    arguments: &SelectionArguments,
-    work: &dyn Fn(&[i64]) -> Result<usize, Failure>,
-) -> Result<(usize, usize), Failure> {
-    if !arguments.all {
-        let is_gone = |id: &i64| Ok(db.read(|tx, consumer| outgoing(tx, consumer, *id))?.is_none());
-        let ids = BTreeSet::from_iter(arguments.ids.iter().copied());
-        for id in &ids {
-            if is_gone(id)? {
-                return Err(not_found(*id));
-            }
+    args: &SelectionArgs,
+    work: &dyn Fn(&[i64]) -> Result<usize>,
+) -> Result<(usize, usize)> {
+    if !args.all {
+        let ids = BTreeSet::from_iter(args.ids.iter().copied());
+        for &id in &ids {
+            db.read(|tx, consumer| outgoing(tx, consumer, id))?.ok_or_else(|| not_found(id))?;
         }
         let ids = Vec::from_iter(ids);
         return Ok((work(&ids)?, ids.len()));
     }
-    let (mut filter, mut changed, mut selected) = (arguments.filter.filter(), 0, 0);
+    let (mut filter, mut changed, mut selected) = (args.filter.filter(), 0, 0);
     loop {
         let page = db.read(|tx, consumer| list_outgoing(tx, consumer, &filter, PAGE_SIZE))?;
         let Some(last) = page.last() else { return Ok((changed, selected)) };

@@ -1,31 +1,20 @@
 //! Generates shell completions and man pages for packages.
 
-use std::path::PathBuf;
+use std::path::Path;
 
-use clap::{Args, Command};
+use clap::Command;
 use clap_complete::Shell;
 
-use super::failure::Failure;
+use super::failure::{Failure, Result};
 
-#[derive(Args)]
-pub struct CompletionsArguments {
-    /// The shell to generate completions for
-    shell: Shell,
-}
-
-#[derive(Args)]
-pub struct ManArguments {
-    /// The directory to write the man pages to
-    directory: PathBuf,
-}
-
-pub fn completions(mut command: Command, arguments: &CompletionsArguments) {
+pub fn completions(mut command: Command, shell: Shell) -> Result {
     let mut text = Vec::new();
-    clap_complete::generate(arguments.shell, &mut command, "hapax", &mut text);
+    clap_complete::generate(shell, &mut command, "hapax", &mut text);
     print!("{}", String::from_utf8_lossy(&text));
+    Ok(())
 }
 
-pub fn man(command: Command, ManArguments { directory }: &ManArguments) -> Result<(), Failure> {
+pub fn man(command: Command, directory: &Path) -> Result {
     std::fs::create_dir_all(directory)
         .and_then(|()| clap_mangen::generate_to(command, directory))
         .map_err(|error| {

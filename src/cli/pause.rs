@@ -6,15 +6,15 @@ use clap::Args;
 
 use super::context::operator_name;
 use super::database::Database;
-use super::failure::Failure;
+use super::failure::{Failure, Result};
 use crate::config::Config;
 use crate::ops::time;
 use crate::store::{self, Action, Operator, Subject, deeds_with, event_types, paused};
 
 #[derive(Args)]
-pub struct PauseArguments {
+pub struct PauseArgs {
     #[command(flatten)]
-    subject: SubjectArguments,
+    subject: SubjectArgs,
     /// The reason, for the audit log
     #[arg(long, default_value = "")]
     note: String,
@@ -22,7 +22,7 @@ pub struct PauseArguments {
 
 #[derive(Args)]
 #[group(required = false, multiple = false)]
-struct SubjectArguments {
+struct SubjectArgs {
     /// The name of a configured queue. A paused queue is not polled
     #[arg(long)]
     queue: Option<String>,
@@ -34,7 +34,7 @@ struct SubjectArguments {
     target: Option<String>,
 }
 
-impl SubjectArguments {
+impl SubjectArgs {
     fn subject(&self) -> Option<Subject> {
         let queue = self.queue.clone().map(Subject::Queue);
         let event_type = || self.event_type.clone().map(Subject::EventType);
@@ -42,11 +42,11 @@ impl SubjectArguments {
     }
 }
 
-pub fn pause(file: &Path, arguments: &PauseArguments) -> Result<(), Failure> {
+pub fn pause(file: &Path, args: &PauseArgs) -> Result {
     let db = Database::open(file)?;
-    let Some(subject) = arguments.subject.subject() else { return list(&db) };
+    let Some(subject) = args.subject.subject() else { return list(&db) };
     check_exists(&db, &subject)?;
-    let operator = Operator { name: &operator_name(), note: &arguments.note };
+    let operator = Operator { name: &operator_name(), note: &args.note };
     if db.write(|tx, consumer| store::pause(tx, consumer, &subject, operator))? {
         println!("{subject}: paused; takes effect within two seconds");
     } else {
@@ -55,14 +55,14 @@ pub fn pause(file: &Path, arguments: &PauseArguments) -> Result<(), Failure> {
     Ok(())
 }
 
-pub fn resume(file: &Path, arguments: &PauseArguments) -> Result<(), Failure> {
+pub fn resume(file: &Path, args: &PauseArgs) -> Result {
     let db = Database::open(file)?;
-    let Some(subject) = arguments.subject.subject() else {
+    let Some(subject) = args.subject.subject() else {
         return Err(Failure::usage(
             "specify what to resume: --queue NAME, --type EVENT_TYPE or --target NAME",
         ));
     };
-    let operator = Operator { name: &operator_name(), note: &arguments.note };
+    let operator = Operator { name: &operator_name(), note: &args.note };
     if db.write(|tx, consumer| store::resume(tx, consumer, &subject, operator))? {
         println!("{subject}: resumed; takes effect within two seconds");
     } else {
@@ -71,7 +71,7 @@ pub fn resume(file: &Path, arguments: &PauseArguments) -> Result<(), Failure> {
     Ok(())
 }
 
-fn list(db: &Database) -> Result<(), Failure> {
+fn list(db: &Database) -> Result {
     let found = db.read(paused)?;
     if found.is_empty() {
         println!("nothing is paused");
@@ -87,15 +87,11 @@ fn list(db: &Database) -> Result<(), Failure> {
 
 /// Rejects unknown names, because a typo would silently pause nothing. Event types are also read
 /// from the database, since another program may own their appliers.
-fn check_exists(db: &Database, subject: &Subject) -> Result<(), Failure> {
+fn check_exists(db: &Database, subject: &Subject) -> Result {
     let Config { queues, targets, appliers, .. } = &db.config;
     let (kind, name, names): (_, _, Vec<String>) = match subject {
-        Subject::Queue(name) => {
-            ("queue", name, queues.iter().map(|queue| queue.name.clone()).collect())
-        }
-        Subject::Target(name) => {
-            ("target", name, targets.iter().map(|target| target.name.clone()).collect())
-        }
+        Subject::Queue(name) => ("queue", name, queues.iter().map(|q| q.name.clone()).collect()),
+        Subject::Target(name) => ("target", name, targets.iter().map(|t| t.name.clone()).collect()),
         Subject::EventType(name) => {
             let mut names = db.read(event_types)?;
             names.extend(appliers.iter().map(|applier| applier.event_type().to_owned()));

@@ -4,24 +4,24 @@ use std::io::{self, BufRead, IsTerminal, Read, Write};
 
 use serde::de::IgnoredAny;
 
-use super::failure::Failure;
+use super::failure::{Failure, Result};
 use crate::cmq::MAX_MESSAGE_BYTES;
 
-pub fn confirm(question: &str) -> Result<bool, Failure> {
+pub fn confirm(question: &str) -> Result<bool> {
     print!("{question} Type yes: ");
-    io::stdout().flush().map_err(Failure::runtime)?;
+    io::stdout().flush()?;
     let error = "cannot confirm: standard input is closed; pass --yes to skip the prompt";
     Ok(read_reply().map_err(Failure::usage)?.ok_or_else(|| Failure::usage(error))? == "yes")
 }
 
 /// Returns `given` if set. Otherwise prompts for a value, or uses `default` without a terminal.
-pub fn ask(given: Option<String>, question: &str, default: &str) -> Result<String, Failure> {
+pub fn ask(given: Option<String>, question: &str, default: &str) -> Result<String> {
     if given.is_some() || !io::stdin().is_terminal() {
         return Ok(given.unwrap_or_else(|| default.to_owned()));
     }
     let hint = if default.is_empty() { String::new() } else { format!(" [{default}]") };
     print!("{question}{hint}: ");
-    io::stdout().flush().map_err(Failure::runtime)?;
+    io::stdout().flush()?;
     let mut reply = String::new();
     // Pasted JSON may span lines.
     while let Some(line) = read_reply().map_err(Failure::usage)? {

@@ -4,17 +4,16 @@ use std::path::Path;
 use std::sync::Arc;
 
 use super::database::Database;
-use super::failure::Failure;
+use super::failure::Result;
 use super::output::plural;
 use crate::actors::{Purge, Purged};
 use crate::ops::time;
 use crate::service::{Retaining, check_retention};
 
-pub fn purge(file: &Path) -> Result<(), Failure> {
+pub fn purge(file: &Path) -> Result {
     let Database { config, store } = Database::open(file)?;
     let types: Vec<_> = config.retention.iter().map(|rule| rule.event_type.clone()).collect();
-    check_retention(&store, &config.consumer, &types, &config.retention, Retaining::IsAsked)
-        .map_err(Failure::runtime)?;
+    check_retention(&store, &config.consumer, &types, &config.retention, Retaining::IsAsked)?;
     for event_type in config.appliers.iter().map(|applier| applier.event_type()) {
         if !types.iter().any(|purged| purged == event_type) {
             println!("{event_type}: no [[retention]] is configured, so its claims are kept");
@@ -24,12 +23,11 @@ pub fn purge(file: &Path) -> Result<(), Failure> {
     let system = actix::System::new();
     for rule in &config.retention {
         let event_type = &rule.event_type;
-        let Purged { horizon, claims } = system
-            .block_on(purge.run(rule))
-            .map_err(|error| Failure::runtime(format!("{event_type}: {error}")))?;
+        let Purged { horizon, claims } =
+            system.block_on(purge.run(rule)).map_err(|error| format!("{event_type}: {error}"))?;
         match horizon.map(time) {
             Some(horizon) => {
-                println!("{event_type}: horizon {horizon}; {} purged", plural(claims, "claim"))
+                println!("{event_type}: horizon {horizon}; {} purged", plural(claims, "claim"));
             }
             None => println!("{event_type}: nothing to purge; too few claims have an event time"),
         }

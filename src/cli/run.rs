@@ -7,9 +7,8 @@ use sd_notify::NotifyState;
 use tokio::time::{Interval, interval};
 
 use super::context::load_config;
-use super::failure::{EXIT_RESTART_LIMIT, EXIT_USAGE, Failure};
-use super::logging;
-use super::logging::Logging;
+use super::failure::{EXIT_RESTART_LIMIT, EXIT_USAGE, Failure, Result};
+use super::logging::{self, Logging};
 use super::reload::Reloader;
 use crate::actors::Received;
 use crate::config::Config;
@@ -19,7 +18,7 @@ use crate::support::signals::stop_requested;
 /// Interval between status updates to systemd, unless its watchdog requires a shorter one.
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(10);
 
-pub fn run(service: Service, file: &Path) -> Result<(), Failure> {
+pub fn run(service: Service, file: &Path) -> Result {
     let config = load_config(file)?;
     let logging = logging::init(&config.log)?;
     let mut has_reloaded = false;
@@ -40,7 +39,7 @@ async fn consume(
 ) -> Result<(), ServiceError> {
     let mut stop = std::pin::pin!(stop_requested());
     let (mut reload, mut systemd) = (Reloader::new(&config), Systemd::new());
-    // Carries messages that were neither applied nor held over to the next service instance.
+    // Passes unsettled messages to the next service instance.
     let received = Received::default();
     let mut running = service.clone().start_with(config.clone(), received.clone())?;
     let mut is_stopping = false;
@@ -88,8 +87,7 @@ struct Systemd(Option<Interval>);
 impl Systemd {
     fn new() -> Self {
         let watchdog = sd_notify::watchdog_enabled().map(|time| time / 2);
-        let heartbeat =
-            watchdog.map_or(HEARTBEAT_INTERVAL, |heartbeat| heartbeat.min(HEARTBEAT_INTERVAL));
+        let heartbeat = watchdog.map_or(HEARTBEAT_INTERVAL, |time| time.min(HEARTBEAT_INTERVAL));
         Self(std::env::var_os("NOTIFY_SOCKET").map(|_| interval(heartbeat)))
     }
 

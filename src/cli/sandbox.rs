@@ -8,10 +8,10 @@ use clap::Args;
 use diesel::connection::SimpleConnection;
 
 use super::dev::print_observation;
-use super::failure::Failure;
-use super::logging;
+use super::failure::{Failure, Result};
+use super::{emulator, logging};
 use crate::config::Config;
-use crate::emulator::{Emulator, EmulatorOptions};
+use crate::emulator::EmulatorOptions;
 use crate::service::Service;
 use crate::support::signals::stop_requested;
 
@@ -32,7 +32,7 @@ const EXAMPLE: &str =
     r#"{"event_id":"evt-1","event_type":"points.awarded","payload":{"account_id":1,"points":10}}"#;
 
 #[derive(Args)]
-pub struct SandboxArguments {
+pub struct SandboxArgs {
     /// Address of the emulator; port 0 picks a free one
     #[arg(long, hide = true, value_name = "ADDRESS")]
     listen: Option<SocketAddr>,
@@ -41,43 +41,40 @@ pub struct SandboxArguments {
     data: Option<PathBuf>,
 }
 
-impl SandboxArguments {
+impl SandboxArgs {
     pub fn is_requested(&self) -> bool {
         self.listen.is_some() || self.data.is_some()
     }
 }
 
-pub fn sandbox(arguments: &SandboxArguments, is_default_file: bool) -> Result<(), Failure> {
+pub fn sandbox(args: &SandboxArgs, is_default_file: bool) -> Result {
     if !is_default_file {
         return Err(Failure::usage("--listen and --data cannot be used with --config"));
     }
     let _log = logging::init_with_filter("warn")?;
-    let temporary = tempfile::tempdir().map_err(Failure::runtime)?;
-    let directory = arguments.data.as_deref().unwrap_or(temporary.path());
+    let temporary = tempfile::tempdir()?;
+    let directory = args.data.as_deref().unwrap_or(temporary.path());
     std::fs::create_dir_all(directory).map_err(|error| {
         Failure::usage(format!("cannot create {}: {error}", directory.display()))
     })?;
-    let listen = arguments.listen.unwrap_or(SocketAddr::from(([127, 0, 0, 1], 19324)));
+    let listen = args.listen.unwrap_or(SocketAddr::from(([127, 0, 0, 1], 19324)));
     actix::System::new().block_on(serve(listen, directory))
 }
 
-async fn serve(listen: SocketAddr, directory: &Path) -> Result<(), Failure> {
-    let queues = vec!["orders:visibility_timeout=30".parse().map_err(Failure::runtime)?];
+async fn serve(listen: SocketAddr, directory: &Path) -> Result {
+    let queues = vec!["orders:visibility_timeout=30".parse()?];
     let options = EmulatorOptions { listen, credentials: None, queues, topics: Vec::new() };
-    let emulator = Emulator::start(options).map_err(|error| {
-        Failure::runtime(format!("cannot listen on {listen}: {error}; change --listen"))
-    })?;
+    let emulator = emulator::start(options).map_err(|error| format!("{error}; change --listen"))?;
     let endpoint = emulator.endpoint();
     let database = format!("sqlite://{}", directory.join("dev.db").display());
     let variable =
         |name: &str| Some(if name == "ENDPOINT" { &endpoint } else { &database }.clone());
     let config = Config::parse(Path::new(""), CONFIGURATION, variable).map_err(Failure::usage)?;
-    let created = config.store().run_alone(|connection| connection.batch_execute(TABLE));
-    created.map_err(Failure::runtime)?.map_err(Failure::runtime)?;
+    config.store().run_alone(|connection| connection.batch_execute(TABLE))??;
 
     let service = Service::new().observe(Arc::new(print_observation));
-    let running = service.start(config).map_err(Failure::runtime)?;
-    running.ready().await.map_err(Failure::runtime)?;
+    let running = service.start(config)?;
+    running.ready().await?;
     let stop = stop_requested();
     println!("emulator: {endpoint}, queue orders, any credentials");
     println!("database: {database}, table account");

@@ -9,7 +9,7 @@ use indicatif::{ProgressBar, ProgressStyle};
 
 use super::context::{load_config, placeholder_credentials};
 use super::event_file::{self, Sample};
-use super::failure::Failure;
+use super::failure::{Failure, Result};
 use super::output::{plural, printable};
 use crate::cmq::{
     Client, CredentialProvider, Credentials, Endpoint, ErrorClass, MAX_BATCH_MESSAGES,
@@ -17,7 +17,7 @@ use crate::cmq::{
 };
 
 #[derive(Args)]
-pub struct SendArguments {
+pub struct SendArgs {
     /// Message bodies; read from standard input if neither these nor --file are given
     bodies: Vec<String>,
     /// Send the messages in this file: one per line, or JSON, XML or Base64 over several lines;
@@ -46,15 +46,15 @@ struct Sender {
     progress: ProgressBar,
 }
 
-pub fn send(config: &Path, arguments: SendArguments) -> Result<(), Failure> {
+pub fn send(config: &Path, args: SendArgs) -> Result {
     let is_file = |body: &&String| !body.trim_start().starts_with('{') && Path::new(body).is_file();
-    if let Some(name) = arguments.bodies.iter().find(is_file) {
+    if let Some(name) = args.bodies.iter().find(is_file) {
         let text = format!("{name} is a file; send its messages with --file {name}");
         return Err(Failure::usage(text));
     }
     actix::System::new().block_on(async move {
-        let sender = sender(config, &arguments).await?;
-        let SendArguments { mut bodies, file, delay, .. } = arguments;
+        let sender = sender(config, &args).await?;
+        let SendArgs { mut bodies, file, delay, .. } = args;
         // `-` means standard input.
         bodies.retain(|body| body != "-");
         let sent = if bodies.is_empty() {
@@ -68,20 +68,20 @@ pub fn send(config: &Path, arguments: SendArguments) -> Result<(), Failure> {
     })
 }
 
-async fn sender(file: &Path, arguments: &SendArguments) -> Result<Sender, Failure> {
-    let progress = progress_bar(arguments.file.as_deref()).unwrap_or_else(ProgressBar::hidden);
-    if let Some(url) = &arguments.endpoint {
+async fn sender(file: &Path, args: &SendArgs) -> Result<Sender> {
+    let progress = progress_bar(args.file.as_deref()).unwrap_or_else(ProgressBar::hidden);
+    if let Some(url) = &args.endpoint {
         let endpoint = Endpoint::parse(url).map_err(Failure::usage)?;
         let credentials = match Credentials::from_environment() {
             Err(_) if endpoint.loopback().is_some() => placeholder_credentials(),
             result => result.map_err(Failure::usage)?,
         };
-        let client = Client::new(endpoint, credentials.into()).map_err(Failure::runtime)?;
-        let queue = arguments.queue.clone().expect("clap requires --queue with --endpoint");
-        return Ok(Sender { client, queue, base64: arguments.base64, progress });
+        let client = Client::new(endpoint, credentials.into())?;
+        let queue = args.queue.clone().expect("clap requires --queue with --endpoint");
+        return Ok(Sender { client, queue, base64: args.base64, progress });
     }
     let config = load_config(file)?;
-    let queue = match &arguments.queue {
+    let queue = match &args.queue {
         None => &config.queues[0],
         Some(name) => config.queue(name).ok_or_else(|| {
             Failure::usage(format!("{}: no [[queue]] has name = {name:?}", file.display()))
@@ -90,9 +90,9 @@ async fn sender(file: &Path, arguments: &SendArguments) -> Result<Sender, Failur
     let credentials = CredentialProvider::read(config.credentials.clone()).await;
     let credentials = credentials.map_err(Failure::usage)?;
     Ok(Sender {
-        client: Client::new(queue.endpoint.clone(), credentials).map_err(Failure::runtime)?,
+        client: Client::new(queue.endpoint.clone(), credentials)?,
         queue: queue.name_at_endpoint().to_owned(),
-        base64: arguments.base64 || config.places.legacy.base64_queues.contains(&queue.name),
+        base64: args.base64 || config.places.legacy.base64_queues.contains(&queue.name),
         progress,
     })
 }
@@ -104,7 +104,7 @@ fn progress_bar(file: Option<&Path>) -> Option<ProgressBar> {
     Some(ProgressBar::new(bytes).with_style(style.progress_chars("# ")))
 }
 
-fn messages(file: &Path) -> Result<impl Iterator<Item = Result<Sample, String>>, Failure> {
+fn messages(file: &Path) -> Result<impl Iterator<Item = Result<Sample, String>>> {
     if file == Path::new("-") {
         if std::io::stdin().is_terminal() {
             eprintln!("reading messages from the terminal, one per line; end with Ctrl-D");
@@ -123,7 +123,7 @@ async fn send_all(
     sender: &Sender,
     bodies: impl Iterator<Item = Result<Sample, String>>,
     delay: u32,
-) -> Result<usize, Failure> {
+) -> Result<usize> {
     let (mut batch, mut bytes, mut sent, mut read) = (Vec::new(), 0, 0, 0);
     let mut has_seen_array = false;
     for sample in bodies {
@@ -169,7 +169,7 @@ async fn send_batch(
     batch: &mut Vec<Vec<u8>>,
     delay: u32,
     sent_before: usize,
-) -> Result<usize, Failure> {
+) -> Result<usize> {
     let (mut sent, mut size) = (0, batch.len());
     while sent < batch.len() {
         let part = &batch[sent..batch.len().min(sent + size)];

@@ -12,7 +12,7 @@ use diesel::connection::InstrumentationEvent;
 use super::context::load_config;
 use super::database::Database;
 use super::event_file::{self, Decoded};
-use super::failure::Failure;
+use super::failure::{Failure, Result};
 use super::output::{plural, printable};
 use crate::applier::{AnyApplier, DeclaredApplier, DeclaredApplierError, RawEvent, Trial};
 use crate::config::{Config, Problem};
@@ -30,7 +30,7 @@ use crate::store::{
 const ROWS_SHOWN: usize = 5;
 
 #[derive(Args)]
-pub struct TryArguments {
+pub struct TryArgs {
     /// A message body, or a file of messages; standard input if omitted or `-`. Each event sees the
     /// changes of those before it
     #[arg(value_name = "EVENT", conflicts_with = "held")]
@@ -43,17 +43,17 @@ pub struct TryArguments {
     queue: Option<String>,
 }
 
-pub fn try_event(service: &Service, file: &Path, arguments: &TryArguments) -> Result<(), Failure> {
+pub fn try_event(service: &Service, file: &Path, args: &TryArgs) -> Result {
     let config = load_config(file)?;
     let store = config.store();
     let ops = service.ops(&config, store.clone()).map_err(Failure::usage)?;
-    let Decoded { events, origins, skipped, conflict, .. } = match arguments.held {
+    let Decoded { events, origins, skipped, conflict, .. } = match args.held {
         Some(id) => {
             let message = Database::open(file)?.held_message(id)?;
-            let event = ops.event(&message).map_err(Failure::runtime)?;
+            let event = ops.event(&message)?;
             Decoded { events: vec![event], ..Decoded::default() }
         }
-        None => read_events(service, arguments, &config)?,
+        None => read_events(service, args, &config)?,
     };
     if let Some(conflict) = conflict {
         return Err(Failure::usage(conflict));
@@ -75,13 +75,13 @@ pub fn try_event(service: &Service, file: &Path, arguments: &TryArguments) -> Re
     let reports = run_and_roll_back(&store, &events, |tx, number, context| {
         appliers[&events[number].event_type].dry_run(tx, &context)
     });
-    let reports = reports.map_err(Failure::runtime)?;
+    let reports = reports?;
     for (index, ((event, claimed), report)) in events.iter().zip(claimed).zip(reports).enumerate() {
         println!("event {:?} of type {:?}", event.id, event.event_type);
         if let Some(claimed) = claimed {
             println!("{claimed}; if it were new:");
         }
-        report.print().map_err(|failure| locate(index, failure))?;
+        print(&report).map_err(|failure| locate(index, failure))?;
         println!("{}; nothing was changed", claimed.unwrap_or("the event would be applied"));
     }
     skipped.iter().for_each(|note| println!("{note}; it would change nothing"));
@@ -104,7 +104,7 @@ fn find_applier<'a>(
     config: &'a Config,
     ops: &'a Operations,
     Event { event_type, .. }: &Event,
-) -> Result<ApplierKind<'a>, Failure> {
+) -> Result<ApplierKind<'a>> {
     let Some(executor) = ops.executors.get(event_type) else {
         let text = format!(
             "{}: no [[applier]] has event_type = {event_type:?} and no Rust applier handles it; \
@@ -129,11 +129,7 @@ fn find_applier<'a>(
     }
 }
 
-fn check_statements(
-    config: &Config,
-    store: &Store,
-    applier: &Arc<DeclaredApplier>,
-) -> Result<(), Failure> {
+fn check_statements(config: &Config, store: &Store, applier: &Arc<DeclaredApplier>) -> Result {
     let errors = applier.check(store);
     if errors.is_empty() {
         return Ok(());
@@ -215,19 +211,15 @@ fn run_and_roll_back<T>(
     }
 }
 
-fn read_events(
-    service: &Service,
-    arguments: &TryArguments,
-    config: &Config,
-) -> Result<Decoded, Failure> {
+fn read_events(service: &Service, args: &TryArgs, config: &Config) -> Result<Decoded> {
     let queues = config.queues_for(&service.registry(config).map_err(Failure::usage)?);
-    let name = arguments.queue.as_deref().unwrap_or(&queues[0].name);
+    let name = args.queue.as_deref().unwrap_or(&queues[0].name);
     let Some(queue) = queues.iter().find(|queue| queue.name == name) else {
         return Err(Failure::usage(format!("no [[queue]] has name = {name:?}")));
     };
     let mut samples = Vec::new();
-    let standard_input = arguments.events.is_empty().then_some("-");
-    for argument in arguments.events.iter().map(String::as_str).chain(standard_input) {
+    let standard_input = args.events.is_empty().then_some("-");
+    for argument in args.events.iter().map(String::as_str).chain(standard_input) {
         samples.extend(event_file::read_argument(argument)?);
     }
     event_file::decode(&samples, &queue.envelope).map_err(|reason| {
@@ -249,23 +241,16 @@ fn statement_failure(number: usize, class: ErrorClass, reason: &str) -> Failure 
     Failure::runtime(format!("{prefix}{reason}; the event would be {outcome}; nothing was changed"))
 }
 
-impl Report {
-    fn print(&self) -> Result<(), Failure> {
-        match self {
-            Self::Declared(Ok(report)) => print(report),
-            Self::Declared(Err(reason)) => Err(Failure::runtime(printable(reason))),
-            Self::Function(statements, failure) => {
-                statements.iter().for_each(|sql| println!("  {sql}"));
-                let Some(reason) = failure.as_deref().map(printable) else { return Ok(()) };
-                Err(Failure::runtime(format!(
-                    "{reason}; the event would be retried or held; nothing was changed"
-                )))
-            }
+fn print(report: &Report) -> Result {
+    let report = match report {
+        Report::Declared(result) => result.as_ref().map_err(|reason| printable(reason))?,
+        Report::Function(statements, failure) => {
+            statements.iter().for_each(|sql| println!("  {sql}"));
+            let Some(reason) = failure.as_deref().map(printable) else { return Ok(()) };
+            let outcome = "the event would be retried or held; nothing was changed";
+            return Err(Failure::runtime(format!("{reason}; {outcome}")));
         }
-    }
-}
-
-fn print(report: &Trial) -> Result<(), Failure> {
+    };
     for (name, from, value, sql_type) in &report.parameters {
         println!("  :{name} = {} ({sql_type}), {from}", printable(value));
     }

@@ -2,12 +2,11 @@
 
 use std::path::Path;
 
-use clap::Args;
 use diesel::prelude::*;
 use serde_json::json;
 
 use super::database::Database;
-use super::failure::Failure;
+use super::failure::{Failure, Result};
 use super::output::plural;
 use crate::outcome::HoldReason;
 use crate::store::{
@@ -19,22 +18,15 @@ const MAX_CLOCK_SKEW: chrono::TimeDelta = chrono::TimeDelta::minutes(5);
 const PAGE_ROWS: i64 = 500;
 const SAMPLE_CLAIMS: usize = 1_000;
 
-#[derive(Args)]
-pub struct VerifyArguments {
-    /// Print one JSON object per line
-    #[arg(long)]
-    json: bool,
-}
-
 /// A rule, and how many rows violate it. Scripts match on the rule's text.
 type Finding = (&'static str, i64);
 
-pub fn verify(file: &Path, arguments: &VerifyArguments) -> Result<(), Failure> {
+pub fn verify(file: &Path, as_json: bool) -> Result {
     let db = Database::open(file)?;
     let claims = db.read(|tx, consumer| check_claims(tx, consumer, db.store.kind()))?;
     let findings = [claims, db.read(check_held)?].concat();
     for &(rule, broken) in &findings {
-        if arguments.json {
+        if as_json {
             println!("{}", json!({ "rule": rule, "broken": broken }));
         } else if broken == 0 {
             println!("ok: {rule}");

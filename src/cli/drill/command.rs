@@ -9,14 +9,14 @@ use super::harness::Harness;
 use super::scenarios::{DRILLS, Drill};
 use crate::cli::context::load_config;
 use crate::cli::event_file::{self, Decoded};
-use crate::cli::failure::Failure;
+use crate::cli::failure::{Failure, Result};
 use crate::cli::logging;
 use crate::cli::output::plural;
 use crate::config::Config;
 use crate::service::Service;
 
 #[derive(Args)]
-pub struct DrillArguments {
+pub struct DrillArgs {
     /// Use a temporary SQLite file. By default, drills create a scratch schema, database or file
     /// next to the configured database
     #[arg(long)]
@@ -35,35 +35,24 @@ pub struct DrillArguments {
     json: bool,
 }
 
-pub fn drill(
-    service: &Service,
-    file: &Path,
-    is_default_file: bool,
-    arguments: &DrillArguments,
-) -> Result<(), Failure> {
-    if let Some(events) = &arguments.events {
-        return drill_user_events(
-            service,
-            &load_config(file)?,
-            events,
-            arguments.schema.as_deref(),
-        );
+pub fn drill(service: &Service, file: &Path, is_default_file: bool, args: &DrillArgs) -> Result {
+    if let Some(events) = &args.events {
+        return drill_user_events(service, &load_config(file)?, events, args.schema.as_deref());
     }
     // Hide the errors that actix logs when the emulator drops responses on purpose.
     let _log = logging::init_with_filter("hapax=warn")?;
-    let config = if arguments.embedded {
+    let config = if args.embedded {
         None
     } else if is_default_file && matches!(file.try_exists(), Ok(false)) {
-        if !arguments.json {
+        if !args.json {
             println!("{} not found; using a temporary SQLite database", file.display());
         }
         None
     } else {
         Some(load_config(file)?)
     };
-    let is_selected = |drill: &Drill| {
-        arguments.only.as_ref().is_none_or(|text| drill.name.contains(text.as_str()))
-    };
+    let is_selected =
+        |drill: &Drill| args.only.as_ref().is_none_or(|text| drill.name.contains(text.as_str()));
     let selected: Vec<(i64, &Drill)> =
         (1..).zip(DRILLS).filter(|(_, drill)| is_selected(drill)).collect();
     if selected.is_empty() {
@@ -76,7 +65,7 @@ pub fn drill(
     actix::System::new().block_on(async {
         let harness = Harness::set_up(config.as_ref())?;
         let failed = tokio::select! {
-            failed = run_all(&harness, &selected, arguments.json) => Ok(failed),
+            failed = run_all(&harness, &selected, args.json) => Ok(failed),
             signal = crate::support::signals::stop_requested() => Err(signal),
         };
         harness.tear_down().await?;
@@ -94,15 +83,15 @@ fn drill_user_events(
     config: &Config,
     events: &Path,
     schema: Option<&Path>,
-) -> Result<(), Failure> {
+) -> Result {
     let read = |file: &Path| {
         let to_failure = |error| Failure::usage(format!("{}: {error}", file.display()));
         crate::input::read_text(file).map_err(to_failure)
     };
     let (samples, schema) = (event_file::read_all(events)?, schema.map(read).transpose()?);
-    let queues = config.queues_for(&service.registry(config).map_err(Failure::runtime)?);
+    let queues = config.queues_for(&service.registry(config)?);
     let Decoded { events, mut messages, skipped, conflict, .. } =
-        event_file::decode(&samples, &queues[0].envelope).map_err(Failure::runtime)?;
+        event_file::decode(&samples, &queues[0].envelope)?;
     if let Some(conflict) = conflict {
         return Err(Failure::runtime(conflict));
     }
@@ -110,8 +99,8 @@ fn drill_user_events(
     // The drills deliver copies themselves, and expect each first delivery to be applied.
     messages.dedup();
     let bodies: Vec<_> = messages.into_iter().map(|index| &samples[index].body).collect();
-    let notes = crate::test::drill(config, service, schema.as_deref().unwrap_or_default(), &bodies)
-        .map_err(Failure::runtime)?;
+    let notes =
+        crate::test::drill(config, service, schema.as_deref().unwrap_or_default(), &bodies)?;
     notes.iter().for_each(|note| println!("note: {note}"));
     println!("{} applied exactly once in every drill", plural(events.len(), "event"));
     Ok(())
@@ -121,13 +110,11 @@ fn drill_user_events(
 async fn run_all(harness: &Harness, drills: &[(i64, &Drill)], as_json: bool) -> usize {
     let mut failed = 0;
     for (number, drill) in drills {
-        if drill.needs_sessions && !harness.has_sessions() {
-            if !as_json {
-                println!("skip  {}: this database has no sessions", drill.name);
-            }
-            continue;
+        if !drill.needs_sessions || harness.has_sessions() {
+            failed += usize::from(!run(harness, *number, drill, as_json).await);
+        } else if !as_json {
+            println!("skip  {}: this database has no sessions", drill.name);
         }
-        failed += usize::from(!run(harness, *number, drill, as_json).await);
     }
     failed
 }
@@ -146,8 +133,8 @@ async fn run(harness: &Harness, number: i64, drill: &Drill, as_json: bool) -> bo
     let seconds = start.elapsed().as_secs_f64();
     if as_json {
         let line = json!({
-            "drill": name, "does": description, "expected": expected, "found": found, "passed": passed,
-            "seconds": seconds,
+            "drill": name, "does": description, "expected": expected, "found": found,
+            "passed": passed, "seconds": seconds,
         });
         println!("{line}");
     } else if passed {

@@ -11,13 +11,13 @@ use diesel::result::QueryResult;
 use diesel::sql_types::BigInt;
 use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 
-use crate::cli::context::placeholder_credentials;
-use crate::cli::failure::Failure;
+use crate::cli::emulator::start_embedded;
+use crate::cli::failure::{Failure, Result};
 use crate::cli::output::plural;
-use crate::cmq::{Client, Endpoint, MAX_BATCH_MESSAGES};
+use crate::cmq::{Client, MAX_BATCH_MESSAGES};
 use crate::config::Config;
 use crate::emulator::queue::Attributes;
-use crate::emulator::{Emulator, EmulatorOptions, QueueSpec};
+use crate::emulator::{Emulator, QueueSpec};
 use crate::event::Envelope;
 use crate::store::{
     DatabaseUrl, DbConnection, HeldFilter, OutboxFilter, Scratch, Store, list_held, list_outgoing,
@@ -46,8 +46,8 @@ pub struct Harness {
 
 impl Harness {
     /// Uses a temporary SQLite file if `config` is `None`.
-    pub fn set_up(config: Option<&Config>) -> Result<Self, Failure> {
-        let directory = tempfile::tempdir().map_err(Failure::runtime)?;
+    pub fn set_up(config: Option<&Config>) -> Result<Self> {
+        let directory = tempfile::tempdir()?;
         let name = format!("hapax_drill_{}", std::process::id());
         let parent = match config {
             Some(config) => config.database.url.clone(),
@@ -59,90 +59,57 @@ impl Harness {
         let scratch = Scratch::beside(&parent, &name);
         let (parent, store) =
             (Store::new(parent, POOL_SIZE), Store::new(scratch.url.clone(), POOL_SIZE));
-        let emulator = Emulator::start(EmulatorOptions {
-            listen: ([127, 0, 0, 1], 0).into(),
-            credentials: None,
-            queues: Vec::new(),
-            topics: Vec::new(),
-        })
-        .map_err(Failure::runtime)?;
-        let endpoint = Endpoint::parse(&emulator.endpoint()).map_err(Failure::runtime)?;
-        let client =
-            Client::new(endpoint, placeholder_credentials().into()).map_err(Failure::runtime)?;
+        let (emulator, client) = start_embedded(Vec::new())?;
         let harness = Self { directory, scratch, parent, store, emulator, client };
-        harness.with_parent(|parent| harness.scratch.create(parent)).map_err(|failure| {
-            let text = format!(
-                "{}; drills need permission to create a schema (PostgreSQL) or a database (MySQL)",
-                failure.text
-            );
-            Failure { text, ..failure }
-        })?;
-        match harness.create_tables() {
-            Ok(()) => Ok(harness),
-            Err(failure) => {
-                _ = harness.with_parent(|parent| harness.scratch.remove(parent));
-                Err(failure)
-            }
-        }
+        let hint = "drills need permission to create a schema (PostgreSQL) or a database (MySQL)";
+        let created = harness.with_parent(|parent| harness.scratch.create(parent));
+        created.map_err(|failure| format!("{}; {hint}", failure.text))?;
+        let remove = |_: &Failure| _ = harness.with_parent(|parent| harness.scratch.remove(parent));
+        harness.create_tables().inspect_err(remove)?;
+        Ok(harness)
     }
 
-    fn create_tables(&self) -> Result<(), Failure> {
+    fn create_tables(&self) -> Result {
         let table = "CREATE TABLE drill_account (id BIGINT PRIMARY KEY, balance BIGINT NOT NULL)";
         let work = |connection: &mut DbConnection| {
-            migrate(connection).map_err(Failure::runtime)?;
+            migrate(connection)?;
             diesel::sql_query(table).execute(connection).map(drop).map_err(Failure::runtime)
         };
-        self.store.run_alone(work).map_err(Failure::runtime)?
+        self.store.run_alone(work)?
     }
 
     pub fn has_sessions(&self) -> bool {
         self.scratch.url.kind().is_server
     }
 
-    pub async fn tear_down(self) -> Result<(), Failure> {
+    pub async fn tear_down(self) -> Result {
         let Self { scratch, parent, store, emulator, .. } = self;
         emulator.stop().await;
         drop(store);
-        parent
-            .run_alone(|connection| scratch.remove(connection))
-            .map_err(Failure::runtime)?
-            .map_err(Failure::runtime)
+        parent.run_alone(|connection| scratch.remove(connection))?.map_err(Failure::runtime)
     }
 
     /// Creates the queues and the account for one drill.
-    pub fn fixture(&self, number: i64) -> Result<Fixture<'_>, Failure> {
+    pub fn fixture(&self, number: i64) -> Result<Fixture<'_>> {
         let queue = format!("drill-{number}");
         let spec = format!("{queue}:visibility_timeout={VISIBILITY_SECONDS}");
-        let QueueSpec { name, attributes } = spec.parse().map_err(Failure::runtime)?;
-        self.emulator
-            .with_broker(|broker, now| {
-                broker.create_queue(now, &target_queue(&name), Attributes::default())?;
-                broker.create_queue(now, &name, attributes).map(drop)
-            })
-            .map_err(Failure::runtime)?;
+        let QueueSpec { name, attributes } = spec.parse()?;
+        self.emulator.with_broker(|broker, now| {
+            broker.create_queue(now, &target_queue(&name), Attributes::default())?;
+            broker.create_queue(now, &name, attributes).map(drop)
+        })?;
         let insert = format!("INSERT INTO drill_account VALUES ({number}, 0)");
-        let inserted = self.store.transact_here(|tx| diesel::sql_query(&insert).execute(tx));
-        inserted.map_err(Failure::runtime)?;
+        self.store.transact_here(|tx| diesel::sql_query(&insert).execute(tx))?;
         Ok(Fixture { harness: self, number, queue, forwarded: RefCell::default() })
     }
 
     /// Terminates the sessions connected to the scratch database.
-    pub fn end_sessions(&self) -> Result<usize, Failure> {
+    pub fn end_sessions(&self) -> Result<usize> {
         self.with_parent(|parent| self.scratch.end_sessions(parent))
     }
 
-    fn with_parent<T>(
-        &self,
-        work: impl FnOnce(&mut DbConnection) -> QueryResult<T>,
-    ) -> Result<T, Failure> {
-        self.parent.run_alone(work).map_err(Failure::runtime)?.map_err(Failure::runtime)
-    }
-
-    fn read<T>(
-        &self,
-        work: impl FnOnce(&mut DbConnection) -> QueryResult<T>,
-    ) -> Result<T, Failure> {
-        self.store.read_here(work).map_err(Failure::runtime)
+    fn with_parent<T>(&self, work: impl FnOnce(&mut DbConnection) -> QueryResult<T>) -> Result<T> {
+        self.parent.run_alone(work)?.map_err(Failure::runtime)
     }
 }
 
@@ -160,7 +127,6 @@ fn target_queue(queue: &str) -> String {
     format!("{queue}-next")
 }
 
-#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct State {
     pub balance: i64,
     pub claims: i64,
@@ -192,27 +158,25 @@ impl Fixture<'_> {
         )
     }
 
-    pub async fn send(&self, bodies: &[String]) -> Result<(), Failure> {
-        let bodies: Vec<&str> = bodies.iter().map(String::as_str).collect();
+    pub async fn send(&self, bodies: &[String]) -> Result {
         for batch in bodies.chunks(MAX_BATCH_MESSAGES) {
-            let sent = self.harness.client.batch_send_message(&self.queue, batch, 0).await;
-            sent.map_err(Failure::runtime)?;
+            self.harness.client.batch_send_message(&self.queue, batch, 0).await?;
         }
         Ok(())
     }
 
     /// Starts a worker; `arguments` arm its fail point.
-    pub fn worker(&self, arguments: &[&str]) -> Result<Worker, Failure> {
+    pub fn worker(&self, args: &[&str]) -> Result<Worker> {
         let file = self.write_config()?;
-        let program = std::env::current_exe().map_err(Failure::runtime)?;
+        let program = std::env::current_exe()?;
         let mut command = Command::new(program);
         // The URL may contain a password, so keep it out of the file.
         command.env(DATABASE_VARIABLE, self.harness.scratch.url.expose());
-        command.arg("drill-worker").args(arguments).arg("--config").arg(file);
+        command.arg("drill-worker").args(args).arg("--config").arg(file);
         Worker::start(command)
     }
 
-    fn write_config(&self) -> Result<PathBuf, Failure> {
+    fn write_config(&self) -> Result<PathBuf> {
         let text = format!(
             r#"
             consumer = "{queue}"
@@ -243,11 +207,11 @@ impl Fixture<'_> {
             endpoint = self.harness.emulator.endpoint(),
         );
         let file = self.harness.directory.path().join(format!("{}.toml", self.queue));
-        std::fs::write(&file, text).map_err(Failure::runtime)?;
+        std::fs::write(&file, text)?;
         Ok(file)
     }
 
-    pub fn state(&self) -> Result<State, Failure> {
+    pub fn state(&self) -> Result<State> {
         #[derive(QueryableByName)]
         struct Row {
             #[diesel(sql_type = BigInt)]
@@ -261,7 +225,7 @@ impl Fixture<'_> {
                  ON t.id = p.event_type WHERE t.consumer = '{consumer}') AS claims
              FROM drill_account WHERE id = {number}"
         );
-        let (row, held) = self.harness.read(|tx| {
+        let (row, held) = self.harness.store.read_here(|tx| {
             let row: Row = diesel::sql_query(&sql).get_result(tx)?;
             Ok((row, list_held(tx, consumer, &HeldFilter::default(), 100)?))
         })?;
@@ -275,8 +239,8 @@ impl Fixture<'_> {
     }
 
     /// Whether a held message awaits an automatic retry, or the outbox is not empty.
-    fn has_pending_work(&self) -> Result<bool, Failure> {
-        let (held, unsent) = self.harness.read(|tx| {
+    fn has_pending_work(&self) -> Result<bool> {
+        let (held, unsent) = self.harness.store.read_here(|tx| {
             let held = list_held(tx, &self.queue, &HeldFilter::default(), 100)?;
             Ok((held, list_outgoing(tx, &self.queue, &OutboxFilter::default(), 1)?))
         })?;
@@ -317,7 +281,7 @@ impl Fixture<'_> {
     }
 
     /// Waits for the queue, the retries and the outbox to drain, and returns the final state.
-    pub async fn wait_until_idle(&self) -> Result<State, Failure> {
+    pub async fn drain(&self) -> Result<State> {
         // Progress resets the timeout, so that a slow machine does not fail the drill.
         let (mut left, mut last_progress) = (self.queued(), Instant::now());
         while (left > 0 || self.has_pending_work()?) && last_progress.elapsed() < STEP_TIMEOUT {
@@ -338,9 +302,9 @@ pub struct Worker {
 }
 
 impl Worker {
-    fn start(mut command: Command) -> Result<Self, Failure> {
+    fn start(mut command: Command) -> Result<Self> {
         command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::null());
-        let mut child = command.spawn().map_err(Failure::runtime)?;
+        let mut child = command.spawn()?;
         let (sender, lines) = unbounded_channel();
         if let Some(output) = child.stdout.take() {
             std::thread::spawn(move || {
@@ -352,31 +316,26 @@ impl Worker {
     }
 
     /// Waits until the worker is at its fail point.
-    pub async fn wait_for(&mut self, point: FailPoint) -> Result<(), Failure> {
+    pub async fn wait_for(&mut self, point: FailPoint) -> Result {
         let expected = announcement(point);
-        let found = tokio::time::timeout(STEP_TIMEOUT, async {
-            while let Some(line) = self.lines.recv().await {
-                if line == expected {
-                    return true;
-                }
+        let deadline = (Instant::now() + STEP_TIMEOUT).into();
+        while let Ok(Some(line)) = tokio::time::timeout_at(deadline, self.lines.recv()).await {
+            if line == expected {
+                return Ok(());
             }
-            false
-        });
-        match found.await {
-            Ok(true) => Ok(()),
-            _ => Err(Failure::runtime(format!("the worker did not reach {point:?}"))),
         }
+        Err(Failure::runtime(format!("the worker did not reach {point:?}")))
     }
 
-    /// Kills the worker with SIGKILL.
-    pub fn kill(self) {
-        drop(self);
+    /// Sends SIGKILL and waits for the process to exit.
+    pub fn kill(&mut self) {
+        _ = self.child.kill();
+        _ = self.child.wait();
     }
 }
 
 impl Drop for Worker {
     fn drop(&mut self) {
-        _ = self.child.kill();
-        _ = self.child.wait();
+        self.kill();
     }
 }

@@ -5,5 +5,5 @@ mod harness;
 mod scenarios;
 mod worker;
 
-pub use command::{DrillArguments, drill};
-pub use worker::{WorkerArguments, worker};
+pub use command::{DrillArgs, drill};
+pub use worker::{WorkerArgs, worker};

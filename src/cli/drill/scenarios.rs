@@ -5,7 +5,7 @@ use std::pin::Pin;
 use std::time::Duration;
 
 use super::harness::{Fixture, State, VISIBILITY_SECONDS};
-use crate::cli::failure::Failure;
+use crate::cli::failure::Result;
 use crate::emulator::Fault;
 use crate::support::failpoint::FailPoint;
 
@@ -13,7 +13,7 @@ use crate::support::failpoint::FailPoint;
 const OUTBOX_LEASE: Duration = Duration::from_secs(6);
 
 /// `(expected, found)`
-type Outcome = Result<(String, String), Failure>;
+type Outcome = Result<(String, String)>;
 
 pub struct Drill {
     /// Appears in `--json` output and is matched by `--only`, so it must not change.
@@ -91,8 +91,7 @@ async fn kill_before_the_commit(fixture: &Fixture<'_>) -> Outcome {
     first.kill();
     let after_kill = fixture.state()?;
     let _second = fixture.worker(&[])?;
-    let found =
-        format!("{} after the kill, then {}", after_kill.balance, fixture.wait_until_idle().await?);
+    let found = format!("{} after the kill, then {}", after_kill.balance, fixture.drain().await?);
     Ok((format!("0 after the kill, then {}", state(10, 1, &[])), found))
 }
 
@@ -107,7 +106,7 @@ async fn kill_between_commit_and_delete(fixture: &Fixture<'_>) -> Outcome {
         "{} after the kill with {} queued, then {}",
         after_kill.balance,
         after_kill.queued,
-        fixture.wait_until_idle().await?
+        fixture.drain().await?
     );
     Ok((format!("10 after the kill with 1 queued, then {}", state(10, 1, &[])), found))
 }
@@ -119,7 +118,7 @@ async fn kill_between_send_and_mark(fixture: &Fixture<'_>) -> Outcome {
     first.wait_for(FailPoint::AfterSend).await?;
     first.kill();
     let _second = fixture.worker(&[])?;
-    let (final_state, copies) = (fixture.wait_until_idle().await?, fixture.copies());
+    let (final_state, copies) = (fixture.drain().await?, fixture.copies());
     Ok((format!("{} in 2 copies", state(10, 1, &[])), format!("{final_state} in {copies} copies")))
 }
 
@@ -131,9 +130,9 @@ async fn paused_between_send_and_mark(fixture: &Fixture<'_>) -> Outcome {
     first.wait_for(FailPoint::AfterSend).await?;
     let wakes_at = tokio::time::Instant::now() + pause;
     let _second = fixture.worker(&[])?;
-    fixture.wait_until_idle().await?;
+    fixture.drain().await?;
     tokio::time::sleep_until(wakes_at + Duration::from_secs(1)).await;
-    let (final_state, copies) = (fixture.wait_until_idle().await?, fixture.copies());
+    let (final_state, copies) = (fixture.drain().await?, fixture.copies());
     Ok((format!("{} in 2 copies", state(10, 1, &[])), format!("{final_state} in {copies} copies")))
 }
 
@@ -146,7 +145,7 @@ async fn failing_target(fixture: &Fixture<'_>) -> Outcome {
         emulator.inject("BatchSendMessage", &fault, 1);
     }
     let _worker = fixture.worker(&[])?;
-    let found = fixture.wait_until_idle().await?;
+    let found = fixture.drain().await?;
     emulator.heal();
     Ok((state(EVENTS, EVENTS, &[]), found.to_string()))
 }
@@ -154,20 +153,18 @@ async fn failing_target(fixture: &Fixture<'_>) -> Outcome {
 async fn visibility_timeout_exceeded(fixture: &Fixture<'_>) -> Outcome {
     fixture.send(&[fixture.event("evt", 10)]).await?;
     let pause = Duration::from_secs(VISIBILITY_SECONDS + 2).as_millis().to_string();
-    let arguments = ["--pause-at", "before-commit", "--pause-millis", &pause];
-    let mut slow = fixture.worker(&arguments)?;
+    let args = ["--pause-at", "before-commit", "--pause-millis", &pause];
+    let mut slow = fixture.worker(&args)?;
     slow.wait_for(FailPoint::BeforeCommit).await?;
     let _second = fixture.worker(&[])?;
-    let found = fixture.wait_until_idle().await?;
-    Ok((state(10, 1, &[]), found.to_string()))
+    Ok((state(10, 1, &[]), fixture.drain().await?.to_string()))
 }
 
 async fn lost_commit_response(fixture: &Fixture<'_>) -> Outcome {
     fixture.send(&[fixture.event("evt", 10)]).await?;
     let mut worker = fixture.worker(&["--lose-answer-at", "after-commit"])?;
     worker.wait_for(FailPoint::AfterCommit).await?;
-    let found = fixture.wait_until_idle().await?;
-    Ok((state(10, 1, &[]), found.to_string()))
+    Ok((state(10, 1, &[]), fixture.drain().await?.to_string()))
 }
 
 async fn lost_delete_response(fixture: &Fixture<'_>) -> Outcome {
@@ -175,7 +172,7 @@ async fn lost_delete_response(fixture: &Fixture<'_>) -> Outcome {
     emulator.inject("BatchDeleteMessage", &Fault::LoseAnswer, 1);
     fixture.send(&[fixture.event("evt", 10)]).await?;
     let _worker = fixture.worker(&[])?;
-    let found = fixture.wait_until_idle().await?;
+    let found = fixture.drain().await?;
     emulator.heal();
     Ok((state(10, 1, &[]), found.to_string()))
 }
@@ -183,15 +180,15 @@ async fn lost_delete_response(fixture: &Fixture<'_>) -> Outcome {
 async fn duplicate_sends(fixture: &Fixture<'_>) -> Outcome {
     fixture.send(&vec![fixture.event("evt", 10); 50]).await?;
     let _worker = fixture.worker(&[])?;
-    Ok((state(10, 1, &[]), fixture.wait_until_idle().await?.to_string()))
+    Ok((state(10, 1, &[]), fixture.drain().await?.to_string()))
 }
 
 async fn id_reused(fixture: &Fixture<'_>) -> Outcome {
     let _worker = fixture.worker(&[])?;
     fixture.send(&[fixture.event("evt", 10)]).await?;
-    fixture.wait_until_idle().await?;
+    fixture.drain().await?;
     fixture.send(&[fixture.event("evt", 99)]).await?;
-    Ok((state(10, 1, &["conflict"]), fixture.wait_until_idle().await?.to_string()))
+    Ok((state(10, 1, &["conflict"]), fixture.drain().await?.to_string()))
 }
 
 async fn sessions_killed(fixture: &Fixture<'_>) -> Outcome {
@@ -201,13 +198,13 @@ async fn sessions_killed(fixture: &Fixture<'_>) -> Outcome {
     // Let the worker start first: losing the database during startup would make it exit.
     let (first, rest) = bodies.split_at(20);
     fixture.send(first).await?;
-    fixture.wait_until_idle().await?;
+    fixture.drain().await?;
     for batch in rest.chunks(20) {
         fixture.send(batch).await?;
         tokio::time::sleep(Duration::from_millis(50)).await;
         fixture.harness.end_sessions()?;
     }
-    Ok((state(EVENTS, EVENTS, &[]), fixture.wait_until_idle().await?.to_string()))
+    Ok((state(EVENTS, EVENTS, &[]), fixture.drain().await?.to_string()))
 }
 
 async fn two_processes(fixture: &Fixture<'_>) -> Outcome {
@@ -216,14 +213,14 @@ async fn two_processes(fixture: &Fixture<'_>) -> Outcome {
         (0..2 * EVENTS).map(|n| fixture.event(&format!("evt-{}", n % EVENTS), 1)).collect();
     fixture.send(&bodies).await?;
     let _workers = (fixture.worker(&[])?, fixture.worker(&[])?);
-    Ok((state(EVENTS, EVENTS, &[]), fixture.wait_until_idle().await?.to_string()))
+    Ok((state(EVENTS, EVENTS, &[]), fixture.drain().await?.to_string()))
 }
 
 async fn poison_message(fixture: &Fixture<'_>) -> Outcome {
     let _worker = fixture.worker(&[])?;
     fixture.send(&["not an event".to_owned()]).await?;
-    fixture.wait_until_idle().await?;
+    fixture.drain().await?;
     let fractional = fixture.event("evt-bad", 1).replace("\"points\":1", "\"points\":1.5");
     fixture.send(&[fixture.event("evt-1", 1), fractional, fixture.event("evt-2", 1)]).await?;
-    Ok((state(2, 2, &["malformed", "rejected"]), fixture.wait_until_idle().await?.to_string()))
+    Ok((state(2, 2, &["malformed", "rejected"]), fixture.drain().await?.to_string()))
 }

@@ -5,13 +5,13 @@ use std::time::Duration;
 
 use clap::Args;
 
-use crate::cli::failure::Failure;
+use crate::cli::failure::Result;
 use crate::cli::run;
 use crate::service::Service;
 use crate::support::failpoint::{FailAction, FailPoint, arm};
 
 #[derive(Args)]
-pub struct WorkerArguments {
+pub struct WorkerArgs {
     #[arg(long)]
     halt_at: Option<FailPoint>,
     #[arg(long, requires = "pause_millis")]
@@ -22,14 +22,14 @@ pub struct WorkerArguments {
     lose_answer_at: Option<FailPoint>,
 }
 
-pub fn worker(service: Service, file: &Path, arguments: &WorkerArguments) -> Result<(), Failure> {
-    if let Some(point) = arguments.halt_at {
+pub fn worker(service: Service, file: &Path, args: &WorkerArgs) -> Result {
+    if let Some(point) = args.halt_at {
         arm(point, FailAction::Halt);
     }
-    if let (Some(point), Some(millis)) = (arguments.pause_at, arguments.pause_millis) {
+    if let (Some(point), Some(millis)) = (args.pause_at, args.pause_millis) {
         arm(point, FailAction::Pause(Duration::from_millis(millis)));
     }
-    if let Some(point) = arguments.lose_answer_at {
+    if let Some(point) = args.lose_answer_at {
         arm(point, FailAction::LoseAnswer);
     }
     run::run(service, file)

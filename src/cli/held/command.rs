@@ -2,49 +2,43 @@
 
 use std::path::Path;
 
-use clap::{Args, Subcommand};
+use clap::Subcommand;
 
-use super::discard::{DiscardArguments, discard};
-use super::list::{CausesArguments, ListArguments, causes, export, list};
-use super::retry::{RetryArguments, retry};
-use super::select::FilterArguments;
+use super::discard::{DiscardArgs, discard};
+use super::list::{CausesArgs, ListArgs, causes, export, list};
+use super::retry::{RetryArgs, retry};
+use super::select::FilterArgs;
 use super::show::show;
-use crate::cli::arguments::ShowArguments;
+use crate::cli::args::ShowArgs;
 use crate::cli::database::Database;
-use crate::cli::failure::Failure;
+use crate::cli::failure::Result;
 use crate::service::Service;
 
-#[derive(Args)]
-pub struct HeldArguments {
-    #[command(subcommand)]
-    command: HeldCommand,
-}
-
 #[derive(Subcommand)]
-enum HeldCommand {
+pub enum HeldCommand {
     /// Count held messages by cause
-    Causes(CausesArguments),
+    Causes(CausesArgs),
     /// List held messages, oldest first
-    List(ListArguments),
+    List(ListArgs),
     /// Show a held message and compare it with the applied event
-    Show(ShowArguments),
+    Show(ShowArgs),
     /// Retry held messages as if they had just been delivered
-    Retry(RetryArguments),
+    Retry(RetryArgs),
     /// Discard held messages that were handled manually or need no action. Later copies of their
     /// events will not be applied
-    Discard(DiscardArguments),
+    Discard(DiscardArgs),
     /// Print held messages with their bodies, one JSON object per line
-    Export(FilterArguments),
+    Export(FilterArgs),
 }
 
-pub fn held(service: &Service, file: &Path, arguments: HeldArguments) -> Result<(), Failure> {
+pub fn held(service: &Service, file: &Path, command: HeldCommand) -> Result {
     let db = &Database::open(file)?;
-    match arguments.command {
-        HeldCommand::Causes(arguments) => causes(db, &arguments),
-        HeldCommand::List(arguments) => list(db, &arguments),
-        HeldCommand::Show(arguments) => show(service, db, &arguments),
-        HeldCommand::Retry(arguments) => retry(service, db, &arguments),
-        HeldCommand::Discard(arguments) => discard(service, db, &arguments),
-        HeldCommand::Export(arguments) => export(db, &arguments),
+    match command {
+        HeldCommand::Causes(args) => causes(db, &args),
+        HeldCommand::List(args) => list(db, &args),
+        HeldCommand::Show(args) => show(service, db, &args),
+        HeldCommand::Retry(args) => retry(service, db, &args),
+        HeldCommand::Discard(args) => discard(service, db, &args),
+        HeldCommand::Export(args) => export(db, &args),
     }
 }

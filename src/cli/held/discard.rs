@@ -7,7 +7,7 @@ use clap::Args;
 use super::select::load_by_ids;
 use crate::cli::context::operator_name;
 use crate::cli::database::Database;
-use crate::cli::failure::Failure;
+use crate::cli::failure::{Failure, Result};
 use crate::cli::output::{plural, printable};
 use crate::cli::prompt::confirm;
 use crate::ops::Settlement;
@@ -15,7 +15,7 @@ use crate::service::Service;
 use crate::store::{HeldMessage, Operator};
 
 #[derive(Args)]
-pub struct DiscardArguments {
+pub struct DiscardArgs {
     /// Message ids from `hapax held list`
     #[arg(required = true)]
     ids: Vec<i64>,
@@ -27,19 +27,15 @@ pub struct DiscardArguments {
     yes: bool,
 }
 
-pub fn discard(
-    service: &Service,
-    db: &Database,
-    arguments: &DiscardArguments,
-) -> Result<(), Failure> {
+pub fn discard(service: &Service, db: &Database, args: &DiscardArgs) -> Result {
     let ops = db.operations(service)?;
     let name = operator_name();
-    let operator = Operator { name: &name, note: &arguments.note };
+    let operator = Operator { name: &name, note: &args.note };
     let mut already_settled = 0;
     let mut settled = HashSet::new();
-    for message in load_by_ids(db, &arguments.ids)? {
+    for message in load_by_ids(db, &args.ids)? {
         let id = message.id;
-        if !arguments.yes && !confirm_discard(&message)? {
+        if !args.yes && !confirm_discard(&message)? {
             println!("{id}: kept");
             continue;
         }
@@ -50,7 +46,7 @@ pub fn discard(
                  nothing was changed"
             )));
         }
-        let settlement = ops.settle(&message, operator).map_err(Failure::runtime)?;
+        let settlement = ops.settle(&message, operator)?;
         let text = match settlement {
             Settlement::Settled => {
                 settled.insert(message.event_id.clone());
@@ -79,7 +75,7 @@ pub fn discard(
     }
 }
 
-fn confirm_discard(message: &HeldMessage) -> Result<bool, Failure> {
+fn confirm_discard(message: &HeldMessage) -> Result<bool> {
     let HeldMessage { id, queue, reason, event_id, .. } = message;
     let event = event_id.as_deref().map_or("no event".into(), printable);
     confirm(&format!(

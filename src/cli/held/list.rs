@@ -3,33 +3,33 @@
 use chrono::Utc;
 use clap::Args;
 
-use super::select::{FilterArguments, for_each_matching};
-use crate::cli::arguments::ListingArguments;
+use super::select::{FilterArgs, for_each_matching};
+use crate::cli::args::ListingArgs;
 use crate::cli::database::Database;
-use crate::cli::failure::Failure;
+use crate::cli::failure::Result;
 use crate::cli::output::print_table;
 use crate::ops::time;
 use crate::outcome::HoldReason;
 use crate::store::{HeldCause, HeldMessage, held_causes, list_held};
 
 #[derive(Args)]
-pub struct ListArguments {
+pub struct ListArgs {
     #[command(flatten)]
-    filter: FilterArguments,
+    filter: FilterArgs,
     #[command(flatten)]
-    listing: ListingArguments,
+    listing: ListingArgs,
 }
 
 #[derive(Args)]
-pub struct CausesArguments {
+pub struct CausesArgs {
     /// Print one JSON object per line
     #[arg(long)]
     json: bool,
 }
 
-pub fn causes(db: &Database, arguments: &CausesArguments) -> Result<(), Failure> {
+pub fn causes(db: &Database, args: &CausesArgs) -> Result {
     let found = db.read(held_causes)?;
-    if arguments.json {
+    if args.json {
         found.iter().for_each(|cause| println!("{}", cause.json()));
         return Ok(());
     }
@@ -53,10 +53,7 @@ pub fn causes(db: &Database, arguments: &CausesArguments) -> Result<(), Failure>
     Ok(())
 }
 
-pub fn list(
-    db: &Database,
-    ListArguments { filter, listing }: &ListArguments,
-) -> Result<(), Failure> {
+pub fn list(db: &Database, ListArgs { filter, listing }: &ListArgs) -> Result {
     let filter = filter.filter();
     let read = |limit| db.read(|tx, consumer| list_held(tx, consumer, &filter, limit));
     let headings =
@@ -100,8 +97,8 @@ pub fn describe_next_attempt(message: &HeldMessage) -> String {
     }
 }
 
-pub fn export(db: &Database, arguments: &FilterArguments) -> Result<(), Failure> {
-    for_each_matching(db, arguments.filter(), |message| {
+pub fn export(db: &Database, args: &FilterArgs) -> Result {
+    for_each_matching(db, args.filter(), |message| {
         println!("{}", message.export());
         Ok(())
     })

@@ -7,4 +7,4 @@ mod retry;
 mod select;
 mod show;
 
-pub use command::{HeldArguments, held};
+pub use command::{HeldCommand, held};

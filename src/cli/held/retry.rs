@@ -4,11 +4,11 @@ use std::path::PathBuf;
 
 use clap::Args;
 
-use super::select::{FilterArguments, for_each_matching, load_by_ids};
+use super::select::{FilterArgs, for_each_matching, load_by_ids};
 use crate::cli::context::operator_name;
 use crate::cli::database::Database;
 use crate::cli::event_file::read_payload;
-use crate::cli::failure::Failure;
+use crate::cli::failure::{Failure, Result};
 use crate::cli::output::{plural, printable};
 use crate::event::Payload;
 use crate::executor::{Correction, Held};
@@ -20,7 +20,7 @@ use crate::store::{
 };
 
 #[derive(Args)]
-pub struct RetryArguments {
+pub struct RetryArgs {
     /// Message ids from `hapax held list`
     #[arg(
         required_unless_present = "all",
@@ -31,7 +31,7 @@ pub struct RetryArguments {
     #[arg(long)]
     all: bool,
     #[command(flatten)]
-    filter: FilterArguments,
+    filter: FilterArgs,
     /// Confirm that you checked the event was never applied. Required when hapax cannot tell
     /// (reasons past_horizon and unclear)
     #[arg(long)]
@@ -48,23 +48,23 @@ pub struct RetryArguments {
     note: String,
 }
 
-pub fn retry(service: &Service, db: &Database, arguments: &RetryArguments) -> Result<(), Failure> {
+pub fn retry(service: &Service, db: &Database, args: &RetryArgs) -> Result {
     let ops = db.operations(service)?;
     let read = |file: &PathBuf| read_payload(&ops, file);
-    let payload = arguments.payload.as_ref().map(read).transpose()?;
-    if payload.is_some() && arguments.ids.len() != 1 {
+    let payload = args.payload.as_ref().map(read).transpose()?;
+    if payload.is_some() && args.ids.len() != 1 {
         return Err(Failure::usage("--payload requires exactly one message id"));
     }
-    let selected = load_by_ids(db, &arguments.ids)?;
-    if arguments.all {
-        let filter = arguments.filter.filter();
+    let selected = load_by_ids(db, &args.ids)?;
+    if args.all {
+        let filter = args.filter.filter();
         if db.read(|tx, consumer| list_held(tx, consumer, &filter, 1))?.is_empty() {
             println!("no held messages match the filters");
             return Ok(());
         }
     }
     if payload.is_none() {
-        audit_retry(db, arguments)?;
+        audit_retry(db, args)?;
     }
     let mut still_held = 0;
     // Messages held after `now` are left to the running service.
@@ -84,12 +84,12 @@ pub fn retry(service: &Service, db: &Database, arguments: &RetryArguments) -> Re
         };
         // --not-applied vouches only for the state that the operator saw before this command.
         let message = HeldMessage { last_held_at: listed.last_held_at.min(now), ..found };
-        if arguments.all && is_paused(&message) {
+        if args.all && is_paused(&message) {
             println!("{}: skipped because its type is paused; retry it by id", message.id);
             still_held += 1;
             return Ok(());
         }
-        if arguments.all && message.reason == HoldReason::InHand.as_str() {
+        if args.all && message.reason == HoldReason::InHand.as_str() {
             println!(
                 "{}: skipped because a correction is pending; retry it by id to apply it \
                  uncorrected",
@@ -98,13 +98,13 @@ pub fn retry(service: &Service, db: &Database, arguments: &RetryArguments) -> Re
             still_held += 1;
             return Ok(());
         }
-        let (is_settled, text) = retry_one(&ops, &message, arguments, payload.as_ref())?;
+        let (is_settled, text) = retry_one(&ops, &message, args, payload.as_ref())?;
         println!("{}: {text}", message.id);
         still_held += usize::from(!is_settled);
         Ok(())
     };
-    if arguments.all {
-        let filter = arguments.filter.filter();
+    if args.all {
+        let filter = args.filter.filter();
         let held_before = Some(filter.held_before.map_or(now, |before| before.min(now)));
         for_each_matching(db, HeldFilter { held_before, ..filter }, &mut process)?;
     } else {
@@ -116,14 +116,14 @@ pub fn retry(service: &Service, db: &Database, arguments: &RetryArguments) -> Re
     }
 }
 
-fn audit_retry(db: &Database, arguments: &RetryArguments) -> Result<(), Failure> {
-    let ids: Vec<String> = arguments.ids.iter().map(i64::to_string).collect();
-    let subject = match (arguments.all, arguments.filter.cause) {
+fn audit_retry(db: &Database, args: &RetryArgs) -> Result {
+    let ids: Vec<String> = args.ids.iter().map(i64::to_string).collect();
+    let subject = match (args.all, args.filter.cause) {
         (false, _) => format!("message/{}", ids.join(", ")),
         (true, Some(cause)) => format!("cause/{cause}"),
         (true, None) => "message/all that filters let through".to_owned(),
     };
-    let operator = Operator { name: &operator_name(), note: &arguments.note };
+    let operator = Operator { name: &operator_name(), note: &args.note };
     db.write(|tx, consumer| record_audit(tx, consumer, operator, Action::Retried, &subject))
 }
 
@@ -131,16 +131,15 @@ fn audit_retry(db: &Database, arguments: &RetryArguments) -> Result<(), Failure>
 fn retry_one(
     ops: &Operations,
     message: &HeldMessage,
-    arguments: &RetryArguments,
+    args: &RetryArgs,
     payload: Option<&Payload>,
-) -> Result<(bool, String), Failure> {
-    let was_not_applied = arguments.not_applied
-        || arguments.past_horizon && message.reason != HoldReason::Unclear.as_str();
+) -> Result<(bool, String)> {
+    let was_not_applied =
+        args.not_applied || args.past_horizon && message.reason != HoldReason::Unclear.as_str();
     let name = operator_name();
-    let operator = Operator { name: &name, note: &arguments.note };
+    let operator = Operator { name: &name, note: &args.note };
     let correction = payload.map(|payload| Correction { payload, person: operator });
-    let outcome =
-        ops.retry(Held { message, was_not_applied, correction }).map_err(Failure::runtime)?;
+    let outcome = ops.retry(Held { message, was_not_applied, correction })?;
     Ok(match outcome {
         Tried::Applied if payload.is_some() => {
             (true, "applied with the corrected payload".to_owned())

@@ -7,14 +7,14 @@ use chrono::{TimeDelta, Utc};
 use clap::Args;
 
 use crate::cli::database::Database;
-use crate::cli::failure::Failure;
+use crate::cli::failure::Result;
 use crate::outcome::HoldReason;
 use crate::store::{HeldFilter, HeldMessage, list_held};
 
 const PAGE_SIZE: i64 = 500;
 
 #[derive(Args)]
-pub struct FilterArguments {
+pub struct FilterArgs {
     /// Only messages from this queue
     #[arg(long)]
     queue: Option<String>,
@@ -45,7 +45,7 @@ fn parse_reason(text: &str) -> Result<&'static str, String> {
     HoldReason::named(text).map(HoldReason::as_str).or(legacy).ok_or_else(error)
 }
 
-impl FilterArguments {
+impl FilterArgs {
     pub fn filter(&self) -> HeldFilter {
         let before = |age: Duration| {
             Utc::now().naive_utc().checked_sub_signed(TimeDelta::from_std(age).ok()?)
@@ -66,8 +66,8 @@ impl FilterArguments {
 pub fn for_each_matching(
     db: &Database,
     mut filter: HeldFilter,
-    mut work: impl FnMut(HeldMessage) -> Result<(), Failure>,
-) -> Result<(), Failure> {
+    mut work: impl FnMut(HeldMessage) -> Result,
+) -> Result {
     loop {
         let page = db.read(|tx, consumer| list_held(tx, consumer, &filter, PAGE_SIZE))?;
         let Some(last) = page.last() else { return Ok(()) };
@@ -77,7 +77,7 @@ pub fn for_each_matching(
 }
 
 /// Loads all messages up front, so that an unknown id fails before anything changes.
-pub fn load_by_ids(db: &Database, ids: &[i64]) -> Result<Vec<HeldMessage>, Failure> {
+pub fn load_by_ids(db: &Database, ids: &[i64]) -> Result<Vec<HeldMessage>> {
     // A repeated id would be reported as already settled.
     let mut seen = HashSet::new();
     ids.iter().filter(|id| seen.insert(**id)).map(|id| db.held_message(*id)).collect()

@@ -1,9 +1,9 @@
 //! `hapax held show`: compares a held message with the applied event.
 
 use super::list::describe_next_attempt;
-use crate::cli::arguments::ShowArguments;
+use crate::cli::args::ShowArgs;
 use crate::cli::database::Database;
-use crate::cli::failure::Failure;
+use crate::cli::failure::Result;
 use crate::cli::output::{print_columns, print_table, printable, printable_lines};
 use crate::event::Event;
 use crate::executor::short_digest;
@@ -12,11 +12,11 @@ use crate::outcome::HoldReason;
 use crate::service::Service;
 use crate::store::{HeldMessage, StoredClaim};
 
-pub fn show(service: &Service, db: &Database, arguments: &ShowArguments) -> Result<(), Failure> {
-    let message = db.held_message(arguments.id)?;
+pub fn show(service: &Service, db: &Database, args: &ShowArgs) -> Result {
+    let message = db.held_message(args.id)?;
     let ops = db.operations(service)?;
     let comparison = db.read(|tx, _| Beside::look(tx, &ops, message))?;
-    if arguments.json {
+    if args.json {
         let mut object = comparison.json();
         if let Ok(event) = &comparison.event {
             let rule = db.config.retention.iter().find(|rule| rule.event_type == event.event_type);

@@ -10,7 +10,7 @@ use super::statement::{self, Draft, Table};
 use super::template::{Template, URL_VARIABLE};
 use crate::cli::context::write_config;
 use crate::cli::event_file::{self, Sample, is_inline, read_argument};
-use crate::cli::failure::Failure;
+use crate::cli::failure::{Failure, Result};
 use crate::cli::output::{config_flag, printable, shell_quote};
 use crate::cli::prompt;
 use crate::config::Config;
@@ -25,7 +25,7 @@ const STATEMENT_HELP: &str = "\
 ";
 
 #[derive(Args)]
-pub struct InitArguments {
+pub struct InitArgs {
     /// The database, such as postgres://USER@HOST/DATABASE
     #[arg(long, value_name = "URL")]
     database: Option<String>,
@@ -42,12 +42,12 @@ pub struct InitArguments {
     choices: Choices,
 }
 
-pub fn init(file: &Path, arguments: InitArguments) -> Result<(), Failure> {
+pub fn init(file: &Path, args: InitArgs) -> Result {
     if file.exists() {
         let text = "already exists; remove it, or choose another file with --config";
         return Err(Failure::usage(format!("{} {text}", file.display())));
     }
-    let InitArguments { database, queue, endpoint, event, choices } = arguments;
+    let InitArgs { database, queue, endpoint, event, choices } = args;
     let (given, samples) = read_samples(event)?;
     let default = Template::default();
     let mut template = Template {
@@ -98,7 +98,7 @@ pub fn init(file: &Path, arguments: InitArguments) -> Result<(), Failure> {
 }
 
 /// Returns the arguments that name the samples, and the samples.
-fn read_samples(given: Vec<String>) -> Result<(Vec<String>, Vec<Sample>), Failure> {
+fn read_samples(given: Vec<String>) -> Result<(Vec<String>, Vec<Sample>)> {
     if !given.is_empty() {
         let samples = given.iter().map(|argument| read_argument(argument));
         let samples = samples
@@ -160,7 +160,7 @@ fn decode(samples: &[Sample], settings: &mut Settings) -> Result<Vec<Event>, Str
     Ok(decoded.events)
 }
 
-fn render(template: &Template, settings: &Settings, drafts: &[Draft]) -> Result<String, Failure> {
+fn render(template: &Template, settings: &Settings, drafts: &[Draft]) -> Result<String> {
     let appliers: String = drafts.iter().map(Draft::applier).collect();
     let keys = settings.to_toml();
     // Loading the file would replace this by an environment variable or a file's content.

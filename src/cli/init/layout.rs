@@ -73,8 +73,8 @@ fn choose_format(
             }
             if charset.is_some() && choices.charset.is_none() {
                 candidate.warn(
-                    "the samples are not UTF-8, so GBK is assumed. Check the text with `hapax try`; \
-                     --charset selects another encoding.",
+                    "the samples are not UTF-8, so GBK is assumed. Check the text with \
+                     `hapax try`; --charset selects another encoding.",
                 );
             }
             let is_form_guess = format == "form" && choices.format.is_none();

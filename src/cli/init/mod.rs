@@ -12,5 +12,5 @@ mod statement;
 mod template;
 mod values;
 
-pub use command::{InitArguments, init};
+pub use command::{InitArgs, init};
 pub use template::Template;

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use crate::cli::failure::Failure;
+use crate::cli::failure::{Failure, Result};
 use crate::cmq::Endpoint;
 use crate::config::Config;
 use crate::event::Zone;
@@ -50,7 +50,7 @@ impl Template {
     }
 
     /// Errors name no file, because they come from the arguments.
-    pub fn parse(&self, text: &str) -> Result<Config, Failure> {
+    pub fn parse(&self, text: &str) -> Result<Config> {
         let variable = |name: &str| match name {
             URL_VARIABLE if self.has_password() => Some(self.database.clone()),
             _ => std::env::var(name).ok(),

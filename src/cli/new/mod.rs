@@ -1,10 +1,8 @@
 //! `hapax new`: creates a Rust project that builds, passes its tests and runs without edits.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
-use clap::Args;
-
-use crate::cli::failure::Failure;
+use crate::cli::failure::{Failure, Result};
 
 /// Must match the diesel version in hapax's `Cargo.toml`.
 const DIESEL: &str = "2.4";
@@ -23,13 +21,7 @@ const FILES: &[(&str, &str)] = &[
     (".gitignore", include_str!("gitignore")),
 ];
 
-#[derive(Args)]
-pub struct NewArguments {
-    /// The name of the project and its directory
-    name: String,
-}
-
-pub fn new(NewArguments { name }: &NewArguments) -> Result<(), Failure> {
+pub fn new(name: &str) -> Result {
     let is_allowed = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-';
     if !name.starts_with(|c: char| c.is_ascii_lowercase()) || !name.chars().all(is_allowed) {
         let text = format!(
@@ -50,7 +42,7 @@ pub fn new(NewArguments { name }: &NewArguments) -> Result<(), Failure> {
         let text =
             text.replace("HAPAX", &dependency()).replace("DIESEL", DIESEL).replace("NAME", name);
         write(&directory.join(&path), &text)
-            .map_err(|error| Failure::runtime(format!("cannot write {name}/{path}: {error}")))?;
+            .map_err(|error| format!("cannot write {name}/{path}: {error}"))?;
     }
     println!(
         "created {name}: a Rust project with an applier, a migration and tests\n\n  \
@@ -61,10 +53,8 @@ pub fn new(NewArguments { name }: &NewArguments) -> Result<(), Failure> {
     Ok(())
 }
 
-fn write(path: &PathBuf, text: &str) -> std::io::Result<()> {
-    if let Some(directory) = path.parent() {
-        std::fs::create_dir_all(directory)?;
-    }
+fn write(path: &Path, text: &str) -> std::io::Result<()> {
+    path.parent().map(std::fs::create_dir_all).transpose()?;
     std::fs::write(path, text)
 }
 

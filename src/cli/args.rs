@@ -3,11 +3,11 @@
 use clap::Args;
 use serde_json::Value;
 
-use super::failure::Failure;
+use super::failure::Result;
 use super::output::print_table;
 
 #[derive(Args)]
-pub struct ListingArguments {
+pub struct ListingArgs {
     /// Maximum number of messages to list
     #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u32).range(1..=100_000))]
     limit: u32,
@@ -16,16 +16,16 @@ pub struct ListingArguments {
     json: bool,
 }
 
-impl ListingArguments {
+impl ListingArgs {
     /// Prints the rows from `read(limit)`. Returns `false` for an empty table (never for JSON), so
     /// that the caller can print a message instead.
     pub fn print<T, const N: usize>(
         &self,
-        read: impl FnOnce(i64) -> Result<Vec<T>, Failure>,
+        read: impl FnOnce(i64) -> Result<Vec<T>>,
         json: impl Fn(&T) -> Value,
         headings: [&str; N],
         row: impl Fn(&T) -> [String; N],
-    ) -> Result<bool, Failure> {
+    ) -> Result<bool> {
         let limit = self.limit as usize;
         let mut found = read(i64::from(self.limit) + 1)?;
         let has_more = found.len() > limit;
@@ -46,7 +46,7 @@ impl ListingArguments {
 }
 
 #[derive(Args)]
-pub struct ShowArguments {
+pub struct ShowArgs {
     /// A message id from the `list` subcommand
     pub id: i64,
     /// Print JSON
