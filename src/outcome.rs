@@ -1,61 +1,74 @@
 //! The result of an attempt to apply an event, and the reasons for holding a message.
 
-/// A message that was received so often without anybody seeing what became of it may be what ends the process.
+/// After this many deliveries without a recorded outcome, a message is suspected of crashing the
+/// process.
 pub const SUSPECT_DELIVERIES: u32 = 5;
 
-/// How one event of a batch ended.
+/// The result of one attempt to apply one event.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Verdict {
-    /// Committed now.
+    /// Committed by this attempt.
     Applied,
-    /// Committed before, with the same payload.
+    /// Already applied, with the same payload.
     Duplicate,
-    /// No waiting mends it, or nobody can know whether it took effect: it is to be held for a person, for this reason.
+    /// Must be held as a dead letter, because a retry would be useless or unsafe.
     Held(HoldReason),
-    /// Its own statements failed, whoever was with it; they may succeed another time.
+    /// The failure was traced to this event's own statements. A retry may succeed.
     Failed,
-    /// Rolled back, with others or alone, and may succeed another time.
+    /// The transaction was rolled back, possibly because of another event. A retry may succeed.
+    // RENAME Later Transient
     Later,
-    /// As [`Self::Later`], because another transaction had locked what it wanted.
+    /// Rolled back because of a lock conflict with another transaction.
     Contended,
-    /// As [`Self::Later`]; besides, its claim may have been committed without its effect.
+    /// The attempt failed, and the claim may have been committed without the event's effect.
+    // RENAME Doubtful InDoubt
     Doubtful,
-    /// The connection ended in its transaction, by the event's doing or not. It may have been committed.
+    /// The connection closed during the transaction, which may have committed.
+    // RENAME Lost ConnectionLost
     Lost,
-    /// Rolled back or never begun: the database cannot be used.
+    /// Rolled back or never started, because the database is unavailable.
+    // RENAME Down Unavailable
     Down,
+}
+
+impl Verdict {
+    /// Whether the database failed the whole transaction, regardless of the events in it.
+    pub(crate) fn is_database_error(self) -> bool {
+        matches!(self, Self::Down | Self::Lost | Self::Contended)
+    }
 }
 
 /// Why a message is held.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum HoldReason {
-    /// The body is no event.
+    /// The body is not a valid event.
     Malformed,
-    /// The event id was applied before with another payload.
+    /// The event ID was already applied with a different payload.
     Conflict,
-    /// The applier or the schema refused it for good.
+    /// The applier or a database constraint rejected the event.
     Rejected,
-    /// It is older than the de-duplication horizon.
+    /// The event is older than the deduplication horizon.
     PastHorizon,
-    /// A statement of its applier ended the transaction: whether it took effect is not known.
+    /// In doubt: an applier statement ended the transaction, so the event may have taken effect.
     Unclear,
-    /// A person has corrected its payload, and that has not worked yet: nobody applies it as it is.
+    /// Correction pending: an operator's corrected payload has not been applied yet, and the
+    /// original must not be.
     InHand,
-    /// It failed for as long as it may.
+    /// Retries exhausted: the event kept failing for `held.give_up_after`.
     GivenUp,
-    /// It failed, and is tried again.
+    /// The event failed and will be retried.
     Failing,
-    /// No applier here has its event type; another instance may.
+    /// This instance has no applier for the event type. Another instance may have one.
     UnknownType,
-    /// The last events of its type failed: it was not tried yet.
+    /// Type suspended: not attempted, because the event type's circuit breaker is open.
     TypeClosed,
-    /// A person has paused its type: it was not tried yet.
+    /// Not attempted, because an operator paused the event type.
     Paused,
-    /// Its type has more events than it can apply in time.
+    /// Overflow: events of this type arrive faster than they can be applied.
     Crowded,
-    /// It was delivered so often that it may be what ends the process.
+    /// Suspected poison message: delivered so often that it may be crashing the process.
     Suspect,
-    /// The service ended before its turn came.
+    /// The service shut down before the event was applied.
     Drained,
 }
 
@@ -78,12 +91,12 @@ impl HoldReason {
         Self::Drained,
     ];
 
-    /// The reason of this name in the column `reason`.
+    /// Parses a value of the `reason` column.
     pub fn named(name: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|reason| reason.as_str() == name)
     }
 
-    /// When a message that is held for this reason is tried again.
+    /// When a message held for this reason is retried.
     pub fn next_try(self) -> NextTry {
         match self {
             Self::Rejected | Self::GivenUp => NextTry::ByPerson,
@@ -93,13 +106,13 @@ impl HoldReason {
         }
     }
 
-    /// Whether a person has to say more than that it is to be tried again: as it is that changes nothing, or does harm.
+    /// Whether an operator must decide what to do, because a plain retry is useless or unsafe.
     pub fn needs_word(self) -> bool {
         use HoldReason::{Conflict, InHand, Malformed, PastHorizon, Unclear};
         matches!(self, Conflict | InHand | Malformed | PastHorizon | Unclear)
     }
 
-    /// Whether no waiting mends it.
+    /// Whether the message is a dead letter, which needs operator action.
     pub fn is_for_a_person(self) -> bool {
         self.next_try() == NextTry::ByPerson
     }
@@ -125,13 +138,13 @@ impl HoldReason {
     }
 }
 
-/// When a held message is tried again.
+/// When a held message is retried.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum NextTry {
-    /// As soon as somebody takes it.
+    /// As soon as an instance can lease it.
     AtOnce,
-    /// After a pause that grows with the time for which it has failed.
+    /// After a backoff that grows with the time since the first failure.
     AfterPause,
-    /// When a person says so.
+    /// Only at an operator's request.
     ByPerson,
 }

@@ -1,4 +1,4 @@
-//! Deletes settled messages from their queue, in batches.
+//! The Acker deletes settled messages from one queue in batches, and retries failed deletes.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
@@ -7,63 +7,54 @@ use std::time::Duration;
 use actix::prelude::*;
 use tokio::time::Instant;
 
-use super::delivery::Delivery;
-use super::router::{Happened, Router};
+use super::messages::{Completion, Delete};
 use crate::cmq::{Client, CmqError, DeleteFailure, ErrorClass, MAX_BATCH_MESSAGES};
 use crate::config::Queue;
-use crate::scheduler::{Input, Message as Waiting};
+use crate::scheduler::Input;
+use crate::support::backoff::{Backoff, Jitter};
 use crate::telemetry::{Observation, Observer};
 
-/// How long a handle waits for others to share its request.
+/// How long to wait for a batch to fill.
 const LINGER: Duration = Duration::from_millis(5);
-/// Delete requests in the air at the same time: from afar, four would take less than is polled.
+/// High enough for deletes to keep up with polls over a high-latency link.
 const MAX_CONCURRENT_REQUESTS: usize = 16;
-/// First and longest pause after a failed request.
-const RETRY_PAUSES: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(2));
+const RETRY_BACKOFF: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(2));
 
-/// The actor, one a queue.
 pub struct Acker {
-    /// The queue's place among the service's queues.
-    number: usize,
+    queue_index: usize,
     queue: Arc<Queue>,
     client: Client,
-    router: Addr<Router>,
+    router: Recipient<Completion>,
     observer: Observer,
     waiting: Vec<Handle>,
-    /// Handles of a request that was refused as a whole: each is tried alone, to find the one to blame.
+    /// Handles from a rejected request. Each is retried alone, to isolate the invalid one.
     suspects: VecDeque<Handle>,
     requests: usize,
     lingering: bool,
-    /// No request before this, after one failed.
-    paused_until: Option<Instant>,
-    /// The next one, if the next request fails, too.
-    pause: Duration,
+    /// No request is sent before this time.
+    retry_at: Option<Instant>,
+    /// The latest backoff delay since the last successful request.
+    backoff: Option<Duration>,
 }
 
 struct Handle {
     receipt: String,
     message_id: String,
-    /// When the queue hands its message out again, and the handle is dead.
+    /// The end of the visibility timeout, which invalidates the receipt handle.
     expires_at: Instant,
-    tried: bool,
+    attempted: bool,
 }
 
-/// Each message is answered in the end by [`Input::Deleted`] or [`Input::NotDeleted`].
-#[derive(actix::Message)]
-#[rtype(result = "()")]
-pub struct Delete(pub Vec<Waiting<Delivery>>);
-
 impl Acker {
-    /// Deletes from `queue` through `client`.
     pub fn new(
-        number: usize,
+        queue_index: usize,
         queue: Arc<Queue>,
         client: Client,
-        router: Addr<Router>,
+        router: Recipient<Completion>,
         observer: Observer,
     ) -> Self {
         Self {
-            number,
+            queue_index,
             queue,
             client,
             router,
@@ -72,24 +63,23 @@ impl Acker {
             suspects: VecDeque::new(),
             requests: 0,
             lingering: false,
-            paused_until: None,
-            pause: RETRY_PAUSES.0,
+            retry_at: None,
+            backoff: None,
         }
     }
 
-    /// Sends full batches at once, and what else waits when the linger is over.
+    /// Sends full batches at once, and partial ones after the linger time.
     fn flush(&mut self, linger_is_over: bool, context: &mut Context<Self>) {
-        if self.paused_until.is_some_and(|until| Instant::now() < until) {
+        if self.retry_at.is_some_and(|until| Instant::now() < until) {
             return;
         }
-        self.paused_until = None;
-        // As many as one answer had need not wait for others.
-        let enough = if linger_is_over { 1 } else { MAX_BATCH_MESSAGES };
+        self.retry_at = None;
+        let min_len = if linger_is_over { 1 } else { MAX_BATCH_MESSAGES };
         while self.requests < MAX_CONCURRENT_REQUESTS {
             let batch = match self.suspects.pop_front() {
                 Some(suspect) => vec![suspect],
-                None if self.waiting.len() >= enough => {
-                    // The newest first: where there are more than can be deleted in time, the oldest handles are dead anyway.
+                None if self.waiting.len() >= min_len => {
+                    // Newest first: if deletes fall behind, the oldest handles have expired anyway.
                     self.waiting.split_off(self.waiting.len().saturating_sub(MAX_BATCH_MESSAGES))
                 }
                 None => break,
@@ -109,11 +99,11 @@ impl Acker {
         }
     }
 
-    /// A handle that has expired is tried once, for its time is known roughly, and not again.
+    /// Every handle gets at least one attempt, because its expiry time is only an estimate.
     fn delete(&mut self, batch: Vec<Handle>, context: &mut Context<Self>) {
-        let is_dead = |handle: &Handle| handle.tried && Instant::now() >= handle.expires_at;
-        let (dead, batch): (Vec<Handle>, Vec<Handle>) = batch.into_iter().partition(is_dead);
-        dead.iter().for_each(|handle| self.give_up(handle, "its receipt handle has expired"));
+        let is_expired = |handle: &Handle| handle.attempted && Instant::now() >= handle.expires_at;
+        let (expired, batch): (Vec<Handle>, Vec<Handle>) = batch.into_iter().partition(is_expired);
+        expired.iter().for_each(|handle| self.abandon(handle, "the receipt handle has expired"));
         if batch.is_empty() {
             return;
         }
@@ -127,16 +117,15 @@ impl Acker {
         context.spawn(request.into_actor(self).map(|(batch, result), acker, context| {
             acker.requests -= 1;
             match result {
-                Ok(failures) => acker.deleted(batch, &failures, context),
-                Err(error) => acker.failed(batch, &error, context),
+                Ok(failures) => acker.on_response(batch, &failures, context),
+                Err(error) => acker.on_error(batch, &error, context),
             }
             acker.flush(false, context);
         }));
     }
 
-    /// A handle that the queue could not delete for the moment is tried again; one that it refuses
-    /// is dead.
-    fn deleted(
+    /// Retries the handles that failed with a transient error, and abandons other failed ones.
+    fn on_response(
         &mut self,
         batch: Vec<Handle>,
         failures: &[DeleteFailure],
@@ -144,7 +133,7 @@ impl Acker {
     ) {
         let failed: HashMap<&str, &DeleteFailure> =
             failures.iter().map(|failure| (failure.receipt_handle.as_str(), failure)).collect();
-        let (mut again, mut count, mut reason) = (Vec::new(), 0, String::new());
+        let (mut to_retry, mut count, mut reason) = (Vec::new(), 0, String::new());
         for handle in batch {
             match failed.get(handle.receipt.as_str()) {
                 None => {
@@ -155,40 +144,41 @@ impl Acker {
                 Some(DeleteFailure { code, message, .. })
                     if ErrorClass::of(*code, message).is_retryable() =>
                 {
-                    reason = format!("the queue does not delete: {code}: {message}");
-                    again.push(handle);
+                    reason = format!("delete failed with code {code}: {message}");
+                    to_retry.push(handle);
                 }
                 Some(DeleteFailure { code, message, .. }) => {
-                    self.give_up(&handle, &format!("the queue refused it with {code}: {message}"));
+                    self.abandon(&handle, &format!("delete rejected with code {code}: {message}"));
                 }
             }
         }
-        self.router.do_send(Happened::now(Input::Deleted { queue: self.number, count }));
-        match again.is_empty() {
-            true => self.pause = RETRY_PAUSES.0,
-            false => self.try_again(again, ErrorClass::Transient, reason, context),
+        self.router.do_send(Completion::ok(Input::Deleted { queue: self.queue_index, count }));
+        if to_retry.is_empty() {
+            self.backoff = None;
+        } else {
+            self.retry(to_retry, ErrorClass::Transient, reason, context);
         }
     }
 
-    fn not_deleted(&self, given_up: usize, why: String) {
-        let input = Input::NotDeleted { queue: self.number, given_up };
-        self.router.do_send(Happened::and_said(input, why));
+    fn not_deleted(&self, abandoned: usize, why: String) {
+        let input = Input::NotDeleted { queue: self.queue_index, abandoned };
+        self.router.do_send(Completion::new(input, why));
     }
 
-    fn failed(&mut self, batch: Vec<Handle>, error: &CmqError, context: &mut Context<Self>) {
+    fn on_error(&mut self, batch: Vec<Handle>, error: &CmqError, context: &mut Context<Self>) {
         let (queue, reason) = (self.queue.name.as_str(), error.to_string());
-        tracing::debug!(queue, reason, "a delete failed; retrying");
+        tracing::debug!(queue, reason, "delete request failed; retrying");
         (self.observer)(&Observation::DeleteFailed { queue, reason: &reason });
         match error.class() {
             ErrorClass::Permanent | ErrorClass::HandleExpired if batch.len() > 1 => {
                 self.suspects.extend(batch);
             }
-            ErrorClass::Permanent | ErrorClass::HandleExpired => self.give_up(&batch[0], &reason),
-            class => self.try_again(batch, class, reason, context),
+            ErrorClass::Permanent | ErrorClass::HandleExpired => self.abandon(&batch[0], &reason),
+            class => self.retry(batch, class, reason, context),
         }
     }
 
-    fn try_again(
+    fn retry(
         &mut self,
         batch: Vec<Handle>,
         class: ErrorClass,
@@ -196,20 +186,21 @@ impl Acker {
         context: &mut Context<Self>,
     ) {
         self.not_deleted(0, reason);
-        self.waiting.extend(batch.into_iter().map(|handle| Handle { tried: true, ..handle }));
-        // Requests that fail together are one failure.
-        if self.paused_until.is_some_and(|until| Instant::now() < until) {
+        self.waiting.extend(batch.into_iter().map(|handle| Handle { attempted: true, ..handle }));
+        // Concurrent requests that fail together count as one failure.
+        if self.retry_at.is_some_and(|until| Instant::now() < until) {
             return;
         }
-        let pause = self.pause.max(class.min_pause());
-        self.pause = (self.pause * 2).min(RETRY_PAUSES.1);
-        self.paused_until = Some(Instant::now() + pause);
-        context.run_later(pause, |acker, context| acker.flush(true, context));
+        let backoff = RETRY_BACKOFF.after(self.backoff);
+        self.backoff = Some(backoff);
+        let delay = Jitter::random().apply(backoff).max(class.min_pause());
+        self.retry_at = Some(Instant::now() + delay);
+        context.run_later(delay, |acker, context| acker.flush(true, context));
     }
 
-    fn give_up(&self, handle: &Handle, why: &str) {
+    fn abandon(&self, handle: &Handle, why: &str) {
         let (queue, message_id) = (self.queue.name.as_str(), handle.message_id.as_str());
-        tracing::info!(queue, message_id, why, "not deleted; it will be when it comes again");
+        tracing::info!(queue, message_id, why, "cannot delete message; will retry on redelivery");
         (self.observer)(&Observation::NotDeleted { queue, message_id, why });
         self.not_deleted(1, why.to_owned());
     }
@@ -224,11 +215,11 @@ impl Handler<Delete> for Acker {
 
     fn handle(&mut self, Delete(messages): Delete, context: &mut Self::Context) {
         self.waiting.extend(messages.into_iter().map(|message| Handle {
-            // Not the body, whose bytes are not counted any more.
+            // Do not keep the body, which no longer counts against the memory budget.
             receipt: message.body.message.receipt_handle.clone(),
             message_id: message.body.message.msg_id.clone(),
-            expires_at: message.returns_at.into(),
-            tried: false,
+            expires_at: message.visible_at.into(),
+            attempted: false,
         }));
         self.flush(false, context);
     }

@@ -1,4 +1,4 @@
-//! Applies batches of one event type.
+//! The Applier runs the transactions of one event type.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -6,38 +6,17 @@ use std::time::{Duration, Instant};
 use actix::prelude::*;
 
 use super::delivery::Delivery;
-use super::router::{Happened, Router};
+use super::messages::{Apply, Completion};
 use crate::executor::{BatchExecutor, Candidate, Held, Reasoned, apply_batch};
-use crate::outcome::HoldReason;
-use crate::outcome::Verdict;
-use crate::scheduler::{Input, Message as Waiting, Source};
+use crate::outcome::{HoldReason, Verdict};
+use crate::scheduler::{Input, Message, Source};
 use crate::telemetry::{Observation, Observer};
 
-/// The actor, one an event type. Its transactions run on threads that may block, as many at the same time as
-/// the Router gives it connections.
+/// Runs each batch on a blocking thread. The scheduler limits how many run concurrently.
 pub struct Applier {
-    executor: Arc<BatchExecutor>,
-    router: Addr<Router>,
-    observer: Observer,
-}
-
-/// To be answered by [`Input::Tried`].
-#[derive(actix::Message)]
-#[rtype(result = "()")]
-pub struct Apply {
-    /// The Router's number of the batch.
-    pub batch: u64,
-    /// What is to be applied.
-    pub messages: Vec<Waiting<Delivery>>,
-    /// After this time the transaction has to end by itself.
-    pub time_limit: Duration,
-}
-
-impl Applier {
-    /// An applier that tells `router` what came of its batches.
-    pub fn new(executor: Arc<BatchExecutor>, router: Addr<Router>, observer: Observer) -> Self {
-        Self { executor, router, observer }
-    }
+    pub executor: Arc<BatchExecutor>,
+    pub router: Recipient<Completion>,
+    pub observer: Observer,
 }
 
 impl Actor for Applier {
@@ -48,12 +27,12 @@ impl Handler<Apply> for Applier {
     type Result = ();
 
     fn handle(&mut self, apply: Apply, _: &mut Self::Context) {
-        let Apply { batch, mut messages, time_limit } = apply;
+        let Apply { batch, messages, timeout } = apply;
         let (executor, observer) = (self.executor.clone(), self.observer.clone());
         let router = self.router.clone();
-        // Not a future of the actor's: the answer is sent whatever becomes of the actor.
+        // Detached from the actor, so that the result is sent even if the actor stops.
         tokio::task::spawn_blocking(move || {
-            let begin = Instant::now();
+            let started_at = Instant::now();
             let bodies: Vec<_> =
                 messages.iter().map(|message| message.body.stored_body()).collect();
             let candidates: Vec<Candidate<'_>> = messages
@@ -61,26 +40,21 @@ impl Handler<Apply> for Applier {
                 .zip(&bodies)
                 .filter_map(|(message, body)| candidate(message, body))
                 .collect();
-            let verdicts = apply_batch(&executor, &candidates, time_limit);
+            let verdicts = apply_batch(&executor, &candidates, timeout);
             drop(candidates);
-            observe(&executor, &observer, &messages, &verdicts, begin.elapsed());
-            let is_of_all = |(verdict, _): &&Reasoned| {
-                matches!(verdict, Verdict::Down | Verdict::Lost | Verdict::Contended)
-            };
-            let said = verdicts.iter().find(is_of_all).map(|(_, reason)| reason.clone());
-            let verdicts: Vec<Verdict> = messages
-                .iter_mut()
-                .zip(verdicts)
-                .map(|(message, verdict)| note(message, verdict))
-                .collect();
-            let messages = messages.into_iter().zip(verdicts).collect();
-            let input = Input::Tried { batch, messages };
-            router.do_send(Happened::and_said(input, said.unwrap_or_default()));
+            observe(&executor, &observer, &messages, &verdicts, started_at.elapsed());
+            let error_message = verdicts
+                .iter()
+                .find(|(verdict, _)| verdict.is_database_error())
+                .map(|(_, reason)| reason.clone());
+            let messages = messages.into_iter().zip(verdicts).map(record_outcome).collect();
+            let input = Input::BatchFinished { batch, messages };
+            router.do_send(Completion::new(input, error_message.unwrap_or_default()));
         });
     }
 }
 
-fn candidate<'a>(message: &'a Waiting<Delivery>, body: &'a [u8]) -> Option<Candidate<'a>> {
+fn candidate<'a>(message: &'a Message<Delivery>, body: &'a [u8]) -> Option<Candidate<'a>> {
     let delivery = &message.body;
     Some(Candidate {
         event: delivery.event.as_ref().ok()?,
@@ -92,27 +66,29 @@ fn candidate<'a>(message: &'a Waiting<Delivery>, body: &'a [u8]) -> Option<Candi
             was_not_applied: false,
             correction: None,
         }),
-        is_doubtful: message.is_doubtful,
+        is_doubtful: message.is_in_doubt,
         again: None,
     })
 }
 
-/// Keeps what was said, for the case that the message is held.
-fn note(message: &mut Waiting<Delivery>, (verdict, detail): Reasoned) -> Verdict {
-    message.is_doubtful = match verdict {
+/// Saves the error detail and in-doubt state, which are needed if the message is held later.
+fn record_outcome(
+    (mut message, (verdict, detail)): (Message<Delivery>, Reasoned),
+) -> (Message<Delivery>, Verdict) {
+    message.is_in_doubt = match verdict {
         Verdict::Doubtful => true,
-        // Its statements ran, so nothing had claimed it.
+        // The event's statements ran, which proves that it had no earlier claim.
         Verdict::Failed | Verdict::Held(HoldReason::Rejected) => false,
-        _ => message.is_doubtful,
+        _ => message.is_in_doubt,
     };
     message.body.detail = detail;
-    verdict
+    (message, verdict)
 }
 
 fn observe(
     executor: &BatchExecutor,
     observer: &Observer,
-    messages: &[Waiting<Delivery>],
+    messages: &[Message<Delivery>],
     verdicts: &[Reasoned],
     took: Duration,
 ) {
@@ -143,7 +119,7 @@ fn observe(
                 });
             }
             Verdict::Duplicate => {
-                tracing::debug!(event_id, message_id, "applied before; nothing to do");
+                tracing::debug!(event_id, message_id, "duplicate event skipped");
                 observer(&Observation::Duplicate { event_type, event_id, message_id });
             }
             Verdict::Held(_) => {}

@@ -1,12 +1,13 @@
-//! A message on its way through the actors, with all that they need of it.
+//! One decoded event, together with the queue message or held row that it came from.
 
 use std::borrow::Cow;
 use std::collections::HashSet;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use tokio::time::Instant;
 
+use super::sync::lock;
 use crate::cmq;
 use crate::config::Queue;
 use crate::event::{Content, Element, Event, Part};
@@ -14,25 +15,24 @@ use crate::outcome::HoldReason;
 use crate::scheduler::{EventType, Message, Source};
 use crate::store::HeldMessage;
 
-/// What the Router's mind carries and never looks at. Cheap to clone.
+/// The body of a scheduler [`Message`]. Cheap to clone.
 #[derive(Clone)]
 pub struct Delivery {
-    /// Where it came from, now or once.
+    /// For a held row, the queue that originally delivered the message.
     pub queue: Arc<Queue>,
-    /// As it was received; without a receipt handle for a row of `held_message`.
+    /// Has no receipt handle if it came from `held_message`.
     pub message: Arc<cmq::Message>,
-    /// What is in the body, or why there is none.
+    /// The decoded event, or the decoding error.
     pub event: Result<Arc<Event>, String>,
-    /// Whether it is deleted without being applied: an ignored type, or an empty split array.
+    /// Whether to delete the message without applying it: an ignored type, or an empty split array.
     pub is_ignored: bool,
     split: Option<Arc<SplitElement>>,
-    /// When it came into memory.
     pub received_at: Instant,
-    /// The row that it comes from, if it does.
+    /// The leased row, if the message came from `held_message`.
     pub held: Option<Arc<HeldMessage>>,
-    /// When its row has been tried for long enough.
-    pub given_up_at: Option<Instant>,
-    /// What was wrong with it last, in a sentence.
+    /// A failure after this time makes the message a dead letter.
+    pub retry_deadline: Option<Instant>,
+    /// The latest error message.
     pub detail: String,
 }
 
@@ -62,7 +62,7 @@ impl Delivery {
             split: None,
             received_at,
             held: None,
-            given_up_at: None,
+            retry_deadline: None,
         }
     }
 
@@ -93,19 +93,19 @@ impl Delivery {
         })
     }
 
-    /// A row of `held_message`.
-    pub fn taken(
+    /// Decodes a leased row of `held_message`.
+    pub fn leased(
         queue: Arc<Queue>,
         row: HeldMessage,
         received_at: Instant,
-        given_up_at: Option<Instant>,
+        retry_deadline: Option<Instant>,
     ) -> Self {
         let event = queue.envelope.read_held(&row.body, &row.message_id, row.element_index());
         let detail = event.as_ref().map_or_else(|error| error.0.clone(), |_| row.detail.clone());
         let content = event.map_or_else(Content::Malformed, Content::Event);
         let message = Arc::new(cmq::Message::kept(row.message_id.clone(), row.body.clone()));
         let held = Some(Arc::new(row));
-        Self { detail, held, given_up_at, ..Self::new(queue, message, content, received_at) }
+        Self { detail, held, retry_deadline, ..Self::new(queue, message, content, received_at) }
     }
 
     /// The index of a split element.
@@ -114,7 +114,7 @@ impl Delivery {
         received.or_else(|| self.held.as_ref()?.element_index())
     }
 
-    /// The bytes that `held_message` stores for it.
+    /// The bytes to store in `held_message`.
     pub fn stored_body(&self) -> Cow<'_, [u8]> {
         match &self.split {
             Some(split) => split.element.excerpt().into_bytes().into(),
@@ -122,15 +122,15 @@ impl Delivery {
         }
     }
 
-    /// Records that it is applied, held or ignored. Returns whether that is now true of the whole
-    /// message, so that the message may be deleted.
+    /// Marks this event as settled. Returns whether all events of the message are now settled, so
+    /// that the message may be deleted.
     pub fn settle(&self) -> bool {
         let Some(split) = &self.split else { return true };
-        let mut unsettled = split.unsettled.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut unsettled = lock(&split.unsettled);
         unsettled.remove(&split.element.index) && unsettled.is_empty()
     }
 
-    /// Its share of the memory budget. A decompressed payload can be larger than the body.
+    /// The size charged to the memory budget. A decompressed payload can be larger than the body.
     fn bytes(&self) -> usize {
         let stored = match &self.split {
             Some(split) => split.element.excerpt_len(),
@@ -139,13 +139,13 @@ impl Delivery {
         stored.max(self.event.as_ref().map_or(0, |event| event.payload.as_str().len()))
     }
 
-    /// Lets the mind have it, with what the mind needs to know. Its source may hand it out again `returns_after` its receipt.
+    /// Adds the scheduling metadata. `visible_after` is the visibility timeout or lease duration.
     pub fn into_message(
         self,
         source: Source,
         event_type: EventType,
         deliveries: u32,
-        returns_after: Duration,
+        visible_after: Duration,
     ) -> Message<Self> {
         Message {
             source,
@@ -156,10 +156,10 @@ impl Delivery {
                 None => hash(&self.message.msg_id),
             },
             bytes: self.bytes(),
-            returns_at: (self.received_at + returns_after).into_std(),
+            visible_at: (self.received_at + visible_after).into_std(),
             deliveries,
             has_failed: false,
-            is_doubtful: self
+            is_in_doubt: self
                 .held
                 .as_ref()
                 .is_some_and(|row| row.reason == HoldReason::Unclear.as_str()),
@@ -168,8 +168,8 @@ impl Delivery {
     }
 }
 
-/// FNV-1a, 64 bits. Events of the same hash are never in two transactions of a process.
-pub fn hash(id: &str) -> u64 {
+/// 64-bit FNV-1a.
+fn hash(id: &str) -> u64 {
     const OFFSET_BASIS: u64 = 0xcbf2_9ce4_8422_2325;
     const PRIME: u64 = 0x0000_0100_0000_01b3;
     id.bytes().fold(OFFSET_BASIS, |hash, byte| (hash ^ u64::from(byte)).wrapping_mul(PRIME))

@@ -1,33 +1,36 @@
-//! From received messages to settled ones: the actors and what passes between them.
+//! The actors that move messages from CMQ into the database.
 //!
 //! ```text
-//! CMQ ──answer──> Receiver[queue] ──messages──> Router ──batch──> Applier[type] ── one transaction
-//!                   ▲                               │▲ └─ verdicts ──┘
-//!                   └────────── Poll ──────────────┤└── Keeper (no actor): held_message, a source like a queue
-//! CMQ <──BatchDelete── Acker[queue] <── settled ───┘
+//! CMQ ──> Receiver (per queue) ──> Router <──> Applier (per event type) ──> database
+//! CMQ <── Acker (per queue) <───────┘ └──> HeldStore <──> held_message
 //! ```
-//! The Router owns everything that waits, in its [`mind`], which decides what is done next. The others
-//! carry out what it says and tell what came of it; each [`Do`](mind::Do) is answered. If
-//! one of them ends unexpectedly, all are started anew (see [`supervisor`]), and begin with what was
-//! not settled (see `received`).
+//!
+//! The Router owns the [`Scheduler`](crate::scheduler::Scheduler), and with it every message in
+//! memory. The Receivers, Appliers and Ackers execute its commands and report the results. If any
+//! actor exits, the supervisor restarts all of them with the messages that were still unsettled.
 
+// The event pipeline.
 mod acker;
 mod applier;
-mod assembly;
-mod delivery;
-mod keeper;
-mod purger;
-mod received;
 mod receiver;
-mod relay;
 mod router;
-pub mod supervisor;
 
-pub use assembly::{Actors, Parts, RELAY_CONNECTIONS, StatusHandle};
-pub use delivery::Delivery;
+// Background actors.
+mod purger;
+mod relay;
+
+// Supporting code.
+mod delivery;
+mod health;
+mod held_store;
+mod messages;
+mod supervisor;
+mod sync;
+mod unsettled;
+mod wiring;
+
+pub use messages::View;
 pub use purger::{Purge, Purged};
-pub use received::Received;
-pub use router::{Router, View, Watch};
-#[doc(hidden)]
-pub use supervisor::InjectedFault;
-pub use supervisor::{ActorState, ActorStatus, SupervisorHandle};
+pub use supervisor::{ActorState, ActorStatus, InjectedFault, SupervisorHandle};
+pub use unsettled::Received;
+pub use wiring::{Actors, Parts, RELAY_CONNECTIONS, StatusHandle};

@@ -1,4 +1,4 @@
-//! Deletes what is older than it may get: claims, paced, and only after the horizon says so; held messages; payloads.
+//! Purges claims, held messages and payloads that are past their retention period.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,48 +15,41 @@ use crate::store::{
 };
 use crate::telemetry::{Observation, Observer};
 
-/// Between two purges.
 const INTERVAL: Duration = Duration::from_secs(60);
-/// Claims that one transaction deletes at most.
 const MAX_BATCH_CLAIMS: i64 = 500;
-/// Shortest pause between two transactions.
-const MIN_PAUSE: Duration = Duration::from_millis(5);
-/// Otherwise the pause is so many times as long as the last transaction took, so that a purge has the
-/// database a quarter of the time at most: with half of it, events took twice as long on two cores.
-const PAUSE_PER_WORK: u32 = 3;
+const MIN_SLEEP: Duration = Duration::from_millis(5);
+/// After each transaction, sleep this many times its duration, which limits purging to a quarter of
+/// the time. At one half, event latency doubled on two cores.
+const SLEEP_FACTOR: u32 = 3;
 
-/// No next try is further off, but what the configuration says of held messages: what a target may ask for.
-const LONGEST_PAUSE: Duration = Duration::from_secs(3_600);
+/// The longest retry delay that an outbox target may request.
+const MAX_TARGET_DELAY: Duration = Duration::from_secs(3_600);
 
-/// Purges claims of one consumer.
+/// Purges the data of one consumer.
 pub struct Purge {
-    /// Whose claims.
     pub consumer: String,
-    /// The database.
     pub store: Store,
-    /// By which rules.
     pub retention: Vec<Retention>,
-    /// For how long held messages are kept, if not for ever.
+    /// Retention period of held messages. `None` keeps them forever.
     pub keep_held: Option<TimeDelta>,
-    /// For how long payloads are kept, if not for ever.
+    /// Retention period of payloads. `None` keeps them forever.
     pub keep_payloads: Option<TimeDelta>,
-    /// To which messages are sent.
+    /// Names of the outbox targets.
     pub targets: Vec<String>,
-    /// Longer than any pause before the next try.
-    pub longest_pause: TimeDelta,
+    /// A retry scheduled further ahead than this indicates a clock error.
+    pub max_backoff: TimeDelta,
 }
 
-/// What became of one event type's claims.
+/// The result of purging one event type's claims.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Purged {
-    /// Where the horizon is now, UTC; `None` while there are too few claims with a time.
+    /// The new horizon in UTC, or `None` if too few claims have a timestamp.
     pub horizon: Option<NaiveDateTime>,
-    /// Claims deleted.
+    /// Number of claims deleted.
     pub claims: usize,
 }
 
 impl Purge {
-    /// By a configuration's rules.
     pub fn new(config: &Config, store: Store) -> Self {
         let delta = |time: Duration| TimeDelta::from_std(time).unwrap_or(TimeDelta::MAX);
         Self {
@@ -66,15 +59,13 @@ impl Purge {
             keep_held: config.held.forget_after.map(delta),
             keep_payloads: config.payloads.forget_after.map(delta),
             targets: config.target_names(),
-            longest_pause: delta(config.held.longest_pause.max(LONGEST_PAUSE))
+            max_backoff: delta(config.held.longest_pause.max(MAX_TARGET_DELAY))
                 + TimeDelta::minutes(10),
         }
     }
 
-    /// Advances the horizon of one event type, and deletes what is before it.
-    ///
-    /// # Errors
-    /// The database's; what was deleted stays deleted.
+    /// Advances one event type's horizon and deletes the claims before it. An error does not undo
+    /// earlier batches.
     pub async fn run(self: &Arc<Self>, rule: &Retention) -> Result<Purged, TransactionError> {
         let (consumer, event_type) = (self.consumer.clone(), rule.event_type.clone());
         let keep_for = TimeDelta::from_std(rule.keep).unwrap_or(TimeDelta::MAX);
@@ -89,7 +80,7 @@ impl Purge {
         Ok(Purged { horizon: Some(horizon), claims: self.repeat(delete).await? })
     }
 
-    /// Does it until nothing is left to do, each time in a transaction of its own; returns how much was done.
+    /// Runs `work` in separate transactions until it returns 0. Returns the sum of its results.
     async fn repeat(
         &self,
         work: impl Fn(&mut DbConnection) -> QueryResult<usize> + Clone + Send + 'static,
@@ -101,74 +92,75 @@ impl Purge {
                 0 => return Ok(all),
                 done => all += done,
             }
-            tokio::time::sleep((start.elapsed() * PAUSE_PER_WORK).max(MIN_PAUSE)).await;
+            tokio::time::sleep((start.elapsed() * SLEEP_FACTOR).max(MIN_SLEEP)).await;
         }
     }
 
-    /// Lets running services try what a clock that was ahead has put off.
-    async fn bring_back(self: &Arc<Self>) -> Result<(), TransactionError> {
-        let (purge, pause) = (self.clone(), self.longest_pause);
-        let bring_back = move |tx: &mut DbConnection| {
-            let held = bring_back_held(tx, &purge.consumer, pause)?;
-            Ok(held + bring_back_outgoing(tx, &purge.consumer, &purge.targets, pause)?)
+    /// Repairs retry times that were written while a clock was running ahead.
+    async fn reschedule(self: &Arc<Self>) -> Result<(), TransactionError> {
+        let (purge, limit) = (self.clone(), self.max_backoff);
+        let reschedule = move |tx: &mut DbConnection| {
+            let held = bring_back_held(tx, &purge.consumer, limit)?;
+            Ok(held + bring_back_outgoing(tx, &purge.consumer, &purge.targets, limit)?)
         };
-        let messages = self.store.transact(bring_back).await?;
+        let messages = self.store.transact(reschedule).await?;
         if messages > 0 {
-            let text = "messages were put off for longer than any pause, perhaps by a wrong clock, and are tried now";
-            tracing::warn!(messages, "{text}");
+            tracing::warn!(
+                messages,
+                "retries were scheduled beyond the maximum backoff and will run now; \
+                 check the database server's clock"
+            );
         }
         Ok(())
     }
 
-    /// Gives up held messages and deletes payloads that are older than they may get.
-    async fn forget_bodies(&self) -> Result<(), TransactionError> {
+    /// Purges old payloads and held messages.
+    async fn purge_bodies(&self) -> Result<(), TransactionError> {
         if self.keep_payloads.is_none() && self.keep_held.is_none() {
             return Ok(());
         }
-        // By the clock that is behind: one that is ahead for a moment would delete them all.
+        // Use the earlier clock, so that one clock jumping ahead cannot purge everything.
         let now = self.store.transact(|tx| tx.database().now()).await?.min(Utc::now().naive_utc());
         if let Some(keep_for) = self.keep_payloads {
             self.repeat(move |tx| forget_payloads(tx, now - keep_for, MAX_BATCH_CLAIMS)).await?;
         }
         let Some(keep_for) = self.keep_held else { return Ok(()) };
         let consumer = self.consumer.clone();
-        // One at a time: each may have a megabyte.
-        let give_up = move |tx: &mut DbConnection| {
-            // The claim of what is unclear would look like a proof without it.
+        // One message per transaction, because each can be a megabyte.
+        let purge_one = move |tx: &mut DbConnection| {
+            // Keep in-doubt rows: without them, their claims would suggest the events were applied.
             let filter = HeldFilter {
                 held_before: Some(now - keep_for),
                 but_unclear: true,
                 ..HeldFilter::default()
             };
-            let person = Operator { name: "hapax", note: "older than held.forget_after" };
+            let operator = Operator { name: "hapax", note: "older than held.forget_after" };
             let old = list_held(tx, &consumer, &filter, 1)?;
             for message in &old {
-                // Perhaps a try has just left it unclear.
+                // A concurrent attempt may have just left the message in doubt.
                 if lock(tx, &[message])?.reason(message) == Some(&message.reason) {
-                    decide(tx, &consumer, message, person, Decision::Forgotten)?;
+                    decide(tx, &consumer, message, operator, Decision::Forgotten)?;
                 }
             }
             Ok(old.len())
         };
-        match self.repeat(give_up).await? {
+        match self.repeat(purge_one).await? {
             0 => {}
-            messages => tracing::warn!(
-                messages,
-                "held messages were given up: they are older than held.forget_after"
-            ),
+            messages => {
+                tracing::warn!(messages, "purged held messages older than held.forget_after");
+            }
         }
         Ok(())
     }
 }
 
-/// The actor.
+/// The actor that runs a [`Purge`] periodically.
 pub struct Purger {
     purge: Arc<Purge>,
     observer: Observer,
 }
 
 impl Purger {
-    /// Purges now and then.
     pub fn new(purge: Arc<Purge>, observer: Observer) -> Self {
         Self { purge, observer }
     }
@@ -176,11 +168,11 @@ impl Purger {
     fn run(&mut self, context: &mut Context<Self>) {
         let (purge, observer) = (self.purge.clone(), self.observer.clone());
         let all = async move {
-            if let Err(error) = purge.bring_back().await {
-                tracing::warn!(%error, "it is not known whether messages were put off for too long");
+            if let Err(error) = purge.reschedule().await {
+                tracing::warn!(%error, "cannot check retry times for clock errors; will retry");
             }
-            if let Err(error) = purge.forget_bodies().await {
-                tracing::warn!(%error, "old bodies were not deleted");
+            if let Err(error) = purge.purge_bodies().await {
+                tracing::warn!(%error, "cannot purge old payloads and held messages; will retry");
             }
             for rule in &purge.retention {
                 let event_type = rule.event_type.as_str();
@@ -189,7 +181,9 @@ impl Purger {
                         observer(&Observation::Purged { event_type, horizon, claims });
                     }
                     Ok(Purged { horizon: None, .. }) => {}
-                    Err(error) => tracing::warn!(event_type, %error, "claims were not purged"),
+                    Err(error) => {
+                        tracing::warn!(event_type, %error, "cannot purge claims; will retry");
+                    }
                 }
             }
         };

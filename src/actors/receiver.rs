@@ -1,4 +1,4 @@
-//! Polls a queue when the Router says so.
+//! The Receiver polls one queue at the Router's request and decodes the messages.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -8,25 +8,24 @@ use actix::prelude::*;
 use tokio::time::Instant;
 
 use super::delivery::Delivery;
-use super::received::Received;
-use super::router::{Happened, Router};
-use crate::cmq::{Client, CmqError, MAX_BATCH_MESSAGES, Message};
+use super::messages::{Completion, Poll};
+use super::unsettled::Received;
+use crate::cmq::{self, Client, CmqError, MAX_BATCH_MESSAGES};
 use crate::config::Queue;
 use crate::event::Envelope;
-use crate::scheduler::{EventType, Input, Message as Waiting, Source};
+use crate::scheduler::{EventType, Input, Message, Source};
 use crate::telemetry::{Observation, Observer};
 
-/// Bodies of more bytes in one answer are parsed where that holds up nobody.
-const MAX_BYTES_PARSED_HERE: usize = 64 << 10;
-/// The part of the maximum unacknowledged time after which a message counts as old.
-const OLD_PART: f64 = 0.7;
-/// CMQ's default, until a message tells the queue's own.
-pub const USUAL_VISIBILITY: Duration = Duration::from_secs(30);
-/// Times on the wire are whole seconds, and the clock that tells them can be late by a part of one.
+/// Larger responses are decoded on a blocking thread, to keep the actor thread responsive.
+const MAX_INLINE_DECODE_BYTES: usize = 64 << 10;
+/// Warn when a message's age exceeds this fraction of `max_unacked`.
+const AGE_WARNING_RATIO: f64 = 0.7;
+/// CMQ's default visibility timeout, assumed until a message reveals the real one.
+pub const DEFAULT_VISIBILITY: Duration = Duration::from_secs(30);
+/// CMQ timestamps are whole seconds, so a derived duration can be off by one second.
 const PRECISION: Duration = Duration::from_secs(1);
-/// A visibility time-out above this part of the time after which the queue drops a message leaves it few
-/// deliveries.
-const MAX_VISIBILITY_PART: u32 = 4;
+/// Warn if the visibility timeout allows fewer deliveries than this before a message expires.
+const MIN_DELIVERIES: u32 = 4;
 
 /// A larger `dequeueCount` is ignored. It could overflow `held_message.tries`.
 const MAX_DELIVERIES: u32 = 1_000_000;
@@ -39,23 +38,22 @@ const EVENTS_PER_POLL: usize = 2_048;
 pub type OnEmpty = Arc<dyn Fn(&str) + Send + Sync>;
 
 /// Turns received messages into the scheduler's input.
-pub struct Intake {
-    /// The numbers of the event types that have an applier here.
+pub struct Decoder {
+    /// The index of each event type that has an applier in this process.
     pub known: HashMap<String, usize>,
     pub on_empty: OnEmpty,
 }
 
-impl Intake {
-    /// Decodes the messages of the queue with this number.
-    pub fn read(
+impl Decoder {
+    pub fn decode(
         &self,
-        number: usize,
+        queue_index: usize,
         queue: &Arc<Queue>,
-        messages: Vec<Arc<Message>>,
+        messages: Vec<Arc<cmq::Message>>,
         received_at: Instant,
         visibility: Duration,
-    ) -> Vec<Waiting<Delivery>> {
-        let (source, mut events) = (Source::Queue(number), Vec::with_capacity(messages.len()));
+    ) -> Vec<Message<Delivery>> {
+        let (source, mut events) = (Source::Queue(queue_index), Vec::with_capacity(messages.len()));
         for message in messages {
             let deliveries = u32::try_from(message.dequeue_count)
                 .ok()
@@ -82,138 +80,128 @@ impl Intake {
     }
 }
 
-/// The actor, one a queue.
 pub struct Receiver {
-    /// The queue's place among the service's queues.
-    number: usize,
+    queue_index: usize,
     queue: Arc<Queue>,
     client: Client,
-    intake: Arc<Intake>,
-    router: Addr<Router>,
+    decoder: Arc<Decoder>,
+    router: Recipient<Completion>,
     observer: Observer,
-    /// For how long a received message is invisible to others.
     visibility: Duration,
     has_old_messages: bool,
-    has_answer: bool,
-    /// Messages to ask for at most. Fewer where so many do not come in time, or are too long for one answer.
-    most: usize,
+    has_responded: bool,
+    /// Maximum messages per poll. Reduced when responses time out or are too large.
+    poll_limit: usize,
     received: Received,
 }
 
-/// To be answered by [`Input::Polled`] or [`Input::PollFailed`].
-#[derive(actix::Message)]
-#[rtype(result = "()")]
-pub struct Poll {
-    /// Messages at most.
-    pub count: usize,
-}
-
 impl Receiver {
-    /// A receiver that tells `router` what comes.
     pub fn new(
-        number: usize,
+        queue_index: usize,
         queue: Arc<Queue>,
         client: Client,
-        intake: Arc<Intake>,
-        router: Addr<Router>,
+        decoder: Arc<Decoder>,
+        router: Recipient<Completion>,
         observer: Observer,
         received: Received,
     ) -> Self {
         // The number of events in a message is not known before the first response.
-        let most = if queue.envelope.splits() { 1 } else { MAX_BATCH_MESSAGES };
+        let poll_limit = if queue.envelope.splits() { 1 } else { MAX_BATCH_MESSAGES };
         Self {
-            number,
+            queue_index,
             queue,
             client,
-            intake,
+            decoder,
             router,
             observer,
-            visibility: USUAL_VISIBILITY,
+            visibility: DEFAULT_VISIBILITY,
             has_old_messages: false,
-            has_answer: false,
-            most,
+            has_responded: false,
+            poll_limit,
             received,
         }
     }
 
-    /// Each message tells until when it is invisible, so nobody has to say how the queue is set.
-    fn learn_visibility(&mut self, told: Option<Duration>) {
-        let Some(told) = told.map(|told| told.max(PRECISION)) else { return };
-        if (self.visibility..=self.visibility + PRECISION).contains(&told) {
+    /// Adopts the visibility timeout seen in a response, so that it need not be configured.
+    fn update_visibility(&mut self, observed: Option<Duration>) {
+        let Some(observed) = observed.map(|observed| observed.max(PRECISION)) else { return };
+        if (self.visibility..=self.visibility + PRECISION).contains(&observed) {
             return;
         }
-        self.visibility = told;
+        self.visibility = observed;
         let (queue, limit) = (self.queue.name.as_str(), self.queue.max_unacked);
-        tracing::info!(queue, visibility_timeout = ?told, "the queue's messages tell its visibility time-out");
-        if told > limit / MAX_VISIBILITY_PART {
+        tracing::info!(queue, visibility_timeout = ?observed, "detected the visibility timeout");
+        if observed > limit / MIN_DELIVERIES {
             tracing::warn!(
                 queue,
-                visibility_timeout = ?told,
+                visibility_timeout = ?observed,
                 max_unacked = ?limit,
-                "the queue brings a message few times before it drops it, and a killed process can lose what \
-                 it had in its last delivery; make the visibility time-out a quarter of the other at most"
+                "the visibility timeout allows few redeliveries before a message expires, so a \
+                 crash could lose messages; set it to at most a quarter of max_unacked"
             );
         }
     }
 
-    /// Says when messages come near the age at which the queue drops them, and when they no longer do.
-    fn compare_age(&mut self, oldest: Option<Duration>) {
+    /// Logs when messages come close to expiring, and when that ends.
+    fn check_age(&mut self, oldest: Option<Duration>) {
         let limit = self.queue.max_unacked;
-        let is_old = oldest.is_some_and(|age| age > limit.mul_f64(OLD_PART));
+        let is_old = oldest.is_some_and(|age| age > limit.mul_f64(AGE_WARNING_RATIO));
         if is_old == std::mem::replace(&mut self.has_old_messages, is_old) {
             return;
         }
         let (queue, age) = (self.queue.name.as_str(), oldest.unwrap_or_default());
-        match is_old {
-            true => tracing::warn!(
+        if is_old {
+            tracing::warn!(
                 queue,
                 ?age,
                 ?limit,
-                "messages are nearly as old as the queue lets them get: it may drop some before they are received"
-            ),
-            false => tracing::info!(queue, ?age, "messages are young enough again"),
+                "message age is close to max_unacked; messages may expire before they are received"
+            );
+        } else {
+            tracing::info!(queue, ?age, "messages are no longer close to expiring");
         }
     }
 
-    fn came(&mut self, messages: &[Message]) {
-        let oldest_age = messages.iter().filter_map(Message::age).max();
+    fn observe_poll(&mut self, messages: &[cmq::Message]) {
+        let oldest_age = messages.iter().filter_map(cmq::Message::age).max();
         let (queue, received) = (self.queue.name.as_str(), messages.len());
         (self.observer)(&Observation::Polled { queue, received, oldest_age });
-        self.compare_age(oldest_age);
-        self.learn_visibility(messages.iter().filter_map(Message::visible_after).min());
+        self.check_age(oldest_age);
+        self.update_visibility(messages.iter().filter_map(cmq::Message::visible_after).min());
     }
 
-    /// Reads the events, and lets the Router have them.
-    fn answered(&mut self, mut messages: Vec<Message>, context: &mut Context<Self>) {
+    /// Decodes the messages and sends them to the Router.
+    fn on_response(&mut self, mut messages: Vec<cmq::Message>, context: &mut Context<Self>) {
         if self.queue.envelope.uses_message_id() {
             for message in messages.iter_mut().filter(|message| message.has_derived_id()) {
                 message.msg_id =
                     Envelope::placeholder_id(&message.msg_body, &message.receipt_handle);
             }
         }
-        self.came(&messages);
-        let (number, received_at, visibility) = (self.number, Instant::now(), self.visibility);
-        let told = (!messages.is_empty()).then_some(visibility);
+        self.observe_poll(&messages);
+        let (queue_index, received_at, visibility) =
+            (self.queue_index, Instant::now(), self.visibility);
+        let observed = (!messages.is_empty()).then_some(visibility);
         let bytes: usize = messages.iter().map(|message| message.msg_body.len()).sum();
-        let is_quick = bytes <= MAX_BYTES_PARSED_HERE
+        let is_quick = bytes <= MAX_INLINE_DECODE_BYTES
             && messages.iter().all(|message| self.queue.envelope.is_plain(&message.msg_body));
         let count = messages.len();
         let messages = self.received.receive(&self.queue.name, messages);
-        let (queue, intake) = (self.queue.clone(), self.intake.clone());
-        let read = move || intake.read(number, &queue, messages, received_at, visibility);
+        let (queue, decoder) = (self.queue.clone(), self.decoder.clone());
+        let decode = move || decoder.decode(queue_index, &queue, messages, received_at, visibility);
         let decoded = async move {
             if is_quick {
-                read()
+                decode()
             } else {
-                tokio::task::spawn_blocking(read).await.unwrap_or_default()
+                tokio::task::spawn_blocking(decode).await.unwrap_or_default()
             }
         };
         context.spawn(decoded.into_actor(self).map(move |messages, receiver, _| {
             if let Some(enough) = (EVENTS_PER_POLL * count).checked_div(messages.len()) {
-                receiver.most = receiver.most.min(enough).max(1);
+                receiver.poll_limit = receiver.poll_limit.min(enough).max(1);
             }
-            let input = Input::Polled { queue: number, messages, visibility: told };
-            receiver.router.do_send(Happened::now(input));
+            let input = Input::Polled { queue: queue_index, messages, visibility: observed };
+            receiver.router.do_send(Completion::ok(input));
         }));
     }
 
@@ -222,8 +210,8 @@ impl Receiver {
         let queue = self.queue.name.as_str();
         (self.observer)(&Observation::PollFailed { queue, reason: &reason });
         let wait = error.class().min_pause();
-        let input = Input::PollFailed { queue: self.number, wait };
-        self.router.do_send(Happened::and_said(input, reason));
+        let input = Input::PollFailed { queue: self.queue_index, wait };
+        self.router.do_send(Completion::new(input, reason));
     }
 }
 
@@ -236,22 +224,22 @@ impl Handler<Poll> for Receiver {
 
     fn handle(&mut self, Poll { count }: Poll, context: &mut Self::Context) {
         let (queue, client) = (self.queue.clone(), self.client.clone());
-        // The first is answered at once, to show that the queue can be polled.
-        let wait = if self.has_answer { queue.polling_wait } else { Duration::ZERO };
-        let count = count.min(self.most);
+        // The first poll does not wait, so that readiness is known quickly.
+        let wait = if self.has_responded { queue.polling_wait } else { Duration::ZERO };
+        let count = count.min(self.poll_limit);
         let poll = async move {
             let wait_seconds = wait.as_secs_f64().ceil() as u32;
             client.batch_receive_message(queue.name_at_endpoint(), count, wait_seconds).await
         };
-        context.spawn(poll.into_actor(self).map(|answer, receiver, context| match answer {
+        context.spawn(poll.into_actor(self).map(|response, receiver, context| match response {
             Ok(messages) => {
-                receiver.has_answer = true;
-                receiver.most = (receiver.most + 1).min(MAX_BATCH_MESSAGES);
-                receiver.answered(messages, context);
+                receiver.has_responded = true;
+                receiver.poll_limit = (receiver.poll_limit + 1).min(MAX_BATCH_MESSAGES);
+                receiver.on_response(messages, context);
             }
             Err(error) => {
                 if matches!(error, CmqError::Transport { .. } | CmqError::BadAnswer { .. }) {
-                    receiver.most = (receiver.most / 2).max(1);
+                    receiver.poll_limit = (receiver.poll_limit / 2).max(1);
                 }
                 receiver.poll_failed(&error);
             }

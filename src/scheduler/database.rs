@@ -1,94 +1,89 @@
-//! The connections, and whether the database can be used.
+//! Tracks connection use and database availability. Scans of the held table act as health checks.
 
 use std::time::{Duration, Instant};
 
-/// Between two looks at the table while all is well.
-const LOOK_INTERVAL: Duration = Duration::from_secs(1);
-/// First and longest pause before a look that finds out whether the database can be used again.
-const DOWN_PAUSES: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(5));
+use crate::support::backoff::{Backoff, Jitter};
+use crate::support::breaker::CircuitBreaker;
 
-/// The server ends each statement of a look after so long.
-pub const LOOK_TIME_LIMIT: Duration = Duration::from_secs(10);
-/// A look that takes longer goes nowhere.
-const LONGEST_LOOK: Duration = Duration::from_secs(20);
-/// A look that takes longer is not answered, or there is a long queue for the server.
-const PATIENCE: Duration = Duration::from_secs(8);
-/// A look that takes longer than half of this says nothing of the way.
-const MAX_DISTANCE: Duration = Duration::from_millis(400);
+const SCAN_INTERVAL: Duration = Duration::from_secs(1);
+const OUTAGE_BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(5));
 
-/// The state of the database, as seen from here.
+/// The server-side statement timeout of a scan.
+pub const SCAN_TIMEOUT: Duration = Duration::from_secs(10);
+/// After this long, the scan's connection is presumed dead.
+const HUNG_AFTER: Duration = Duration::from_secs(20);
+/// A scan that runs this long raises a health issue.
+const UNRESPONSIVE_AFTER: Duration = Duration::from_secs(8);
+/// Caps the estimate, because a slower scan indicates server load rather than network latency.
+const MAX_NETWORK_OVERHEAD: Duration = Duration::from_millis(400);
+
 pub struct Database {
     connections: usize,
     /// Connections in use.
     busy: usize,
     is_down: bool,
-    /// The last pause. It grows until something was applied, not only until a look worked.
-    pause: Duration,
-    next_look: Instant,
-    is_looking: bool,
-    /// Whether a look worked ever. Before, nobody knows what is paused.
-    is_known: bool,
-    looked_at: Instant,
-    /// When the last look began that worked.
-    answered_at: Instant,
-    /// What the last two looks took.
-    looks: [Duration; 2],
+    /// Reset by a committed write. A successful scan is not enough, as writes may still fail.
+    breaker: CircuitBreaker,
+    next_scan: Instant,
+    is_scanning: bool,
+    /// Nothing may start before the first successful scan, which loads the operators' pauses.
+    has_scanned: bool,
+    scan_started_at: Instant,
+    responsive_at: Instant,
+    recent_scan_times: [Duration; 2],
 }
 
 impl Database {
-    pub fn new(connections: usize, now: Instant) -> Self {
-        let pause = DOWN_PAUSES.0;
+    pub fn new(connections: usize, now: Instant, jitter: Jitter) -> Self {
         Self {
             connections,
             busy: 0,
             is_down: false,
-            pause,
-            next_look: now,
-            is_looking: false,
-            is_known: false,
-            looked_at: now,
-            answered_at: now,
-            looks: [MAX_DISTANCE / 2; 2],
+            breaker: CircuitBreaker::new(OUTAGE_BACKOFF, jitter),
+            next_scan: now,
+            is_scanning: false,
+            has_scanned: false,
+            scan_started_at: now,
+            responsive_at: now,
+            recent_scan_times: [MAX_NETWORK_OVERHEAD / 2; 2],
         }
     }
 
-    /// What a transaction takes without its work: the way to the database and back, for each statement. A
-    /// look is such a transaction, with fewer statements than others.
-    pub fn distance(&self) -> Duration {
-        (self.looks[0].min(self.looks[1]) * 2).min(MAX_DISTANCE)
+    /// Estimates the round-trip time in a transaction. A scan does little work and has fewer
+    /// statements than a batch, so its duration is doubled.
+    pub fn network_overhead(&self) -> Duration {
+        (self.recent_scan_times[0].min(self.recent_scan_times[1]) * 2).min(MAX_NETWORK_OVERHEAD)
     }
 
     pub fn is_down(&self) -> bool {
         self.is_down
     }
 
-    /// Whether a transaction may begin. While the database is down, only looks may.
+    /// Whether a transaction may start. Only scans run during an outage.
     pub fn has_free_connection(&self) -> bool {
         self.is_usable() && self.busy < self.connections
     }
 
-    /// Whether one connection is free, and no more.
     pub fn has_last_connection(&self) -> bool {
         self.busy + 1 == self.connections
     }
 
     pub fn is_usable(&self) -> bool {
-        self.is_known && !self.is_down
+        self.has_scanned && !self.is_down
     }
 
-    /// Whether a look does not come to an end: its connection leads nowhere, and the others most likely, too.
+    /// Whether the scan's connection is presumed dead. The rest of the pool probably is too.
     pub fn hangs(&self, now: Instant) -> bool {
-        self.is_looking && now >= self.looked_at + LONGEST_LOOK
+        self.is_scanning && now >= self.scan_started_at + HUNG_AFTER
     }
 
-    /// Whether a look is not answered.
-    pub fn is_silent(&self, now: Instant) -> bool {
-        self.is_looking && now >= self.looked_at + PATIENCE
+    pub fn is_unresponsive(&self, now: Instant) -> bool {
+        self.is_scanning && now >= self.scan_started_at + UNRESPONSIVE_AFTER
     }
 
-    /// The database has answered to a question of then.
-    pub fn answered_at(&self) -> Instant {
-        self.answered_at
+    /// When the last successful scan started.
+    pub fn responsive_at(&self) -> Instant {
+        self.responsive_at
     }
 
     pub fn begin(&mut self) {
@@ -100,51 +95,48 @@ impl Database {
         self.busy -= 1;
     }
 
-    /// Begins a look if it is time for one.
-    pub fn begin_look(&mut self, now: Instant) -> bool {
-        let may_look = !self.is_looking && now >= self.next_look && self.busy < self.connections;
-        if may_look {
+    pub fn try_begin_scan(&mut self, now: Instant) -> bool {
+        let may_scan = !self.is_scanning && now >= self.next_scan && self.busy < self.connections;
+        if may_scan {
             self.begin();
-            self.is_looking = true;
-            self.looked_at = now;
+            self.is_scanning = true;
+            self.scan_started_at = now;
         }
-        may_look
+        may_scan
     }
 
-    pub fn end_look(&mut self, worked: bool, now: Instant) {
+    pub fn end_scan(&mut self, succeeded: bool, now: Instant) {
         self.end();
-        self.is_looking = false;
-        self.next_look = now + LOOK_INTERVAL;
+        self.is_scanning = false;
+        self.next_scan = now + SCAN_INTERVAL;
         self.is_down = false;
-        if !worked {
-            return self.goes_down(now);
+        if !succeeded {
+            return self.mark_down(now);
         }
-        self.is_known = true;
-        self.answered_at = self.looked_at;
-        self.looks = [self.looks[1], now - self.looked_at];
+        self.has_scanned = true;
+        self.responsive_at = self.scan_started_at;
+        self.recent_scan_times = [self.recent_scan_times[1], now - self.scan_started_at];
     }
 
-    pub fn was_asleep(&mut self, time: Duration) {
-        self.looked_at += time;
+    pub fn extend_deadlines(&mut self, time: Duration) {
+        self.scan_started_at += time;
     }
 
-    /// A connection ended: perhaps all did.
-    pub fn look_soon(&mut self, now: Instant) {
-        self.next_look = self.next_look.min(now);
+    /// Brings the next scan forward, to check whether an error was the start of an outage.
+    pub fn scan_soon(&mut self, now: Instant) {
+        self.next_scan = self.next_scan.min(now);
     }
 
-    /// A transaction found that the database cannot be used.
-    pub fn goes_down(&mut self, now: Instant) {
+    pub fn mark_down(&mut self, now: Instant) {
         if self.is_down {
             return;
         }
         self.is_down = true;
-        self.next_look = now + self.pause;
-        self.pause = (self.pause * 2).min(DOWN_PAUSES.1);
+        self.breaker.trip(now, Duration::ZERO);
+        self.next_scan = self.breaker.probe_at().unwrap_or(now);
     }
 
-    /// A transaction changed something.
-    pub fn works(&mut self) {
-        self.pause = DOWN_PAUSES.0;
+    pub fn on_commit(&mut self) {
+        self.breaker.reset();
     }
 }

@@ -1,81 +1,80 @@
-//! What is so, in data.
+//! Snapshots of the scheduler for health checks and metrics.
 
 use std::time::{Duration, Instant};
 
-use super::queue::Queue;
-use super::{Mind, Source, Work};
+use super::polling::Poller;
+use super::state::Scheduler;
+use super::type_queue::TypeQueue;
+use super::types::Source;
 
-/// Within the visibility time-out something is applied, or nothing moves. It counts as this at least and at
-/// most.
-const PATIENCE: (Duration, Duration) = (Duration::from_secs(20), Duration::from_secs(60));
+/// The service is stalled after one visibility timeout without progress, clamped to this range.
+const STALL_TIMEOUT_RANGE: (Duration, Duration) =
+    (Duration::from_secs(20), Duration::from_secs(60));
 
-/// What is asked for health and metrics. Nothing in it is remembered: it is made from what is so.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Status {
-    /// Why work that is offered is not being done. Empty: ready.
+    /// Empty when the service is ready.
     pub unready: Vec<Unready>,
-    /// By number.
+    /// By event type index.
     pub types: Vec<TypeStatus>,
-    /// Events of each queue that wait in memory, by its number.
+    /// Number of events waiting in memory, by queue index.
     pub queues: Vec<usize>,
     /// Messages in memory that are neither applied nor held.
+    // RENAME memory in_memory
     pub memory: usize,
-    /// Messages on their way into the table.
-    pub parking: usize,
+    /// Messages waiting to be written to the held table.
+    pub hold_buffer: usize,
 }
 
-/// A reason not to be ready.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Unready {
-    /// The database cannot be used.
     DatabaseDown,
-    /// The database does not answer.
-    DatabaseSilent,
-    /// Events wait, here or because their type is closed, and none has been applied for a while, for no reason above.
+    DatabaseUnresponsive,
+    /// Events are waiting or all types are suspended, and nothing has been applied recently.
+    /// Reported only when there is no other reason.
     Stalled,
-    /// This queue cannot be polled, or deletes nothing.
-    QueueFails(usize),
-    /// The table of parked messages has reached its limit.
+    /// Polls or deletes keep failing on the queue with this index.
+    QueueFailing(usize),
+    /// The held table has reached its size limit.
     TableFull,
-    /// A message can be neither applied nor parked.
-    ParkingRefused,
-    /// Connections are lost that only a restart gives back: see [`Mind::is_stuck`].
-    Frozen,
-    /// Not every queue has answered yet.
-    Beginning,
-    /// The service is about to end.
+    /// The database refuses to store a message in the held table.
+    HoldRefused,
+    /// See [`Scheduler::is_stuck`].
+    ConnectionsHung,
+    /// Some queue has not responded to a poll yet.
+    Starting,
     Draining,
 }
 
-/// One event type.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TypeStatus {
-    /// Its events are parked untried, because the last ones failed or a person said so.
+    /// The circuit breaker is open, or an operator paused the type.
+    // RENAME is_closed is_suspended
     pub is_closed: bool,
-    /// Events that wait in memory.
+    /// Events waiting in memory.
     pub waiting: usize,
-    /// Transactions that have not ended for a whole visibility time-out. Only a restart gives their connections back.
+    /// Transactions running for longer than a visibility timeout. Each occupies a connection.
+    // RENAME frozen hung
     pub frozen: usize,
 }
 
-impl<B: Clone> Mind<B> {
-    /// What is so now.
+impl<B: Clone> Scheduler<B> {
     pub fn status(&self, now: Instant) -> Status {
-        let types = self.types.iter().map(|work| TypeStatus {
-            is_closed: work.is_closed(),
-            waiting: work.messages().count(),
-            frozen: work.frozen,
+        let types = self.types.iter().map(|type_queue| TypeStatus {
+            is_closed: type_queue.is_suspended(),
+            waiting: type_queue.messages().count(),
+            frozen: type_queue.hung,
         });
-        let waiting = |number: usize| {
-            let waiting = self.types.iter().flat_map(Work::messages);
-            waiting.filter(|message| message.source == Source::Queue(number)).count()
+        let waiting = |index: usize| {
+            let waiting = self.types.iter().flat_map(TypeQueue::messages);
+            waiting.filter(|message| message.source == Source::Queue(index)).count()
         };
         Status {
             unready: self.unready(now),
             types: types.collect(),
             queues: (0..self.queues.len()).map(waiting).collect(),
             memory: self.memory.messages,
-            parking: self.parking.len(),
+            hold_buffer: self.hold_buffer.len(),
         }
     }
 
@@ -83,20 +82,20 @@ impl<B: Clone> Mind<B> {
         let failing = (0..self.queues.len()).filter(|queue| self.queues[*queue].is_failing(now));
         let reasons = [
             (self.database.is_down(), Unready::DatabaseDown),
-            (self.database.is_silent(now), Unready::DatabaseSilent),
-            (self.parking.is_full(), Unready::TableFull),
-            (self.parking.is_refusing(now), Unready::ParkingRefused),
-            (self.is_stuck(now), Unready::Frozen),
+            (self.database.is_unresponsive(now), Unready::DatabaseUnresponsive),
+            (self.hold_buffer.is_full(), Unready::TableFull),
+            (self.hold_buffer.is_refusing(now), Unready::HoldRefused),
+            (self.is_stuck(now), Unready::ConnectionsHung),
             (self.drain_until.is_some(), Unready::Draining),
         ];
-        let reasons = reasons.into_iter().filter(|(is_so, _)| *is_so).map(|(_, reason)| reason);
-        let mut found: Vec<Unready> = reasons.chain(failing.map(Unready::QueueFails)).collect();
-        let patience = self.longest_visibility().clamp(PATIENCE.0, PATIENCE.1);
-        let is_beginning = self.queues.iter().any(Queue::is_awaited);
-        match found.is_empty() {
-            true if is_beginning => found.push(Unready::Beginning),
-            true if now >= self.decided_at + patience => found.push(Unready::Stalled),
-            _ => {}
+        let reasons = reasons.into_iter().filter(|(applies, _)| *applies).map(|(_, reason)| reason);
+        let mut found: Vec<Unready> = reasons.chain(failing.map(Unready::QueueFailing)).collect();
+        let timeout = self.longest_visibility().clamp(STALL_TIMEOUT_RANGE.0, STALL_TIMEOUT_RANGE.1);
+        let is_starting = self.queues.iter().any(Poller::is_starting);
+        if found.is_empty() && is_starting {
+            found.push(Unready::Starting);
+        } else if found.is_empty() && now >= self.progress_at + timeout {
+            found.push(Unready::Stalled);
         }
         found
     }

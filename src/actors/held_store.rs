@@ -1,7 +1,6 @@
-//! Keeps what is parked, in `held_message`. Beside it only the Appliers take out what they applied, and the Purger what is
-//! too old.
+//! Executes the scheduler's commands on `held_message`: hold, lease and scan.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use actix::prelude::*;
@@ -10,107 +9,105 @@ use diesel::result::QueryResult;
 use tokio::time::Instant;
 
 use super::delivery::Delivery;
-use super::router::{Happened, Router};
+use super::messages::Completion;
+use super::sync::lock;
 use crate::config::{Held, Queue};
 use crate::executor::claim_in_doubt;
 use crate::outcome::{HoldReason, NextTry};
-use crate::scheduler::{
-    EventType, Input, LOOK_TIME_LIMIT, Message as Waiting, ParkError, Source, Table,
-};
+use crate::scheduler::{EventType, HeldSummary, HoldError, Input, Message, SCAN_TIMEOUT, Source};
 use crate::store::{
     DbConnection, Due, ErrorClass, Frame, HeldCause, HeldMessage, NewHeldMessage, Renewal, Store,
     TransactionError, look, park, renew, take,
 };
+use crate::support::backoff::{Backoff, Jitter};
 use crate::telemetry::{Observation, Observer};
 
-/// Its transactions run on threads that may block, and the Router is told what came of them.
+/// Runs each command on a blocking thread and sends the result to the Router.
 pub struct HeldStore {
-    /// Whose messages.
     pub consumer: String,
-    /// The database.
     pub store: Store,
-    /// By number.
     pub queues: Vec<Arc<Queue>>,
-    /// Names of the event types that have an applier here, by number.
+    /// The event types that have an applier in this process, by index.
     pub event_types: Vec<String>,
-    /// When to try again.
     pub settings: Held,
-    /// What the last look that worked saw, of whichever actors.
-    pub seen: Seen,
-    /// Who asks.
-    pub router: Addr<Router>,
-    /// Who is told what happens.
+    pub last_summary: LastSummary,
+    pub router: Recipient<Completion>,
     pub observer: Observer,
 }
 
-/// What the table had. It outlives the actors: the next ones go on with it if they cannot look at once.
-pub type Seen = Arc<Mutex<Option<Table>>>;
+/// The last successful scan. Survives actor restarts, in case the next scan fails.
+pub type LastSummary = Arc<Mutex<Option<HeldSummary>>>;
 
 impl HeldStore {
-    /// Holds messages. The answer is [`Input::Parked`].
-    pub fn park(self: &Arc<Self>, mut messages: Vec<(Waiting<Delivery>, HoldReason)>) {
-        self.answer(move |keeper| {
+    /// Completed by [`Input::Held`].
+    pub fn hold(self: &Arc<Self>, mut messages: Vec<(Message<Delivery>, HoldReason)>) {
+        self.spawn(move |this| {
             for (message, reason) in &mut messages {
-                let is_over = message.body.given_up_at.is_some_and(|end| Instant::now() >= end);
-                if *reason == HoldReason::Failing && is_over {
+                let is_exhausted =
+                    message.body.retry_deadline.is_some_and(|end| Instant::now() >= end);
+                if *reason == HoldReason::Failing && is_exhausted {
                     *reason = HoldReason::GivenUp;
                 }
             }
-            let (result, said) = match keeper.write(&messages) {
+            let (result, error_message) = match this.write(&messages) {
                 Ok(()) => {
-                    messages.iter().for_each(|held| tell(&keeper.observer, held));
+                    messages.iter().for_each(|held| report(&this.observer, held));
                     (Ok(()), String::new())
                 }
-                Err(error) => (Err(park_error(&error)), error.to_string()),
+                Err(error) => (Err(hold_error(&error)), error.to_string()),
             };
-            Happened::and_said(Input::Parked { messages, result }, said)
+            Completion::new(Input::Held { messages, result }, error_message)
         });
     }
 
-    /// Takes up to `count` due messages, which may be in memory for `lease`. The answer is [`Input::Taken`].
-    pub fn take(self: &Arc<Self>, event_type: usize, count: usize, lease: Duration) {
-        self.answer(move |keeper| {
-            let (messages, said) = match keeper.due(event_type, count, lease) {
+    /// Completed by [`Input::Leased`].
+    pub fn lease(self: &Arc<Self>, event_type: usize, count: usize, lease: Duration) {
+        self.spawn(move |this| {
+            let (messages, error_message) = match this.lease_due(event_type, count, lease) {
                 Ok(messages) => (Some(messages), String::new()),
-                Err(error) => (unless_down(&error), error.to_string()),
+                Err(error) => (empty_unless_outage(&error), error.to_string()),
             };
-            Happened::and_said(Input::Taken { event_type, count, messages }, said)
+            Completion::new(Input::Leased { event_type, count, messages }, error_message)
         });
     }
 
-    /// Sees what is due; `is_probe` finds out whether the database can be written to. The answer is [`Input::Looked`].
-    pub fn look(self: &Arc<Self>, is_probe: bool) {
-        self.answer(move |keeper| {
-            let looked = keeper.ask(is_probe);
-            let mut seen = keeper.seen.lock().unwrap_or_else(PoisonError::into_inner);
-            let (table, said) = match looked {
+    /// Completed by [`Input::Scanned`]. A probe also checks that the database accepts writes.
+    pub fn scan(self: &Arc<Self>, is_probe: bool) {
+        self.spawn(move |this| {
+            let result = this.query_due(is_probe);
+            let mut last_summary = lock(&this.last_summary);
+            let (summary, error_message) = match result {
                 Ok(due) => {
-                    (keeper.observer)(&Observation::HeldCounted { causes: &due.causes });
-                    (seen.insert(keeper.seen(&due)).clone().into(), String::new())
+                    (this.observer)(&Observation::HeldCounted { causes: &due.causes });
+                    (last_summary.insert(this.summarize(&due)).clone().into(), String::new())
                 }
-                // What was seen last still holds, above all what is paused. Before that is known nothing may begin.
+                // Reuse the last summary, so that pauses stay in effect. Without one, report an
+                // outage, so that nothing starts.
                 Err(error) => {
-                    let seen = seen.clone().filter(|_| unless_down::<()>(&error).is_some());
-                    (seen, error.to_string())
+                    let last_summary = last_summary
+                        .clone()
+                        .filter(|_| empty_unless_outage::<()>(&error).is_some());
+                    (last_summary, error.to_string())
                 }
             };
-            Happened::and_said(Input::Looked { table }, said)
+            Completion::new(Input::Scanned { summary }, error_message)
         });
     }
 
-    fn answer(self: &Arc<Self>, work: impl FnOnce(&Self) -> Happened + Send + 'static) {
-        let keeper = self.clone();
-        tokio::task::spawn_blocking(move || keeper.router.do_send(work(&keeper)));
+    fn spawn(self: &Arc<Self>, work: impl FnOnce(&Self) -> Completion + Send + 'static) {
+        let this = self.clone();
+        tokio::task::spawn_blocking(move || this.router.do_send(work(&this)));
     }
 
-    fn write(&self, messages: &[(Waiting<Delivery>, HoldReason)]) -> Result<(), TransactionError> {
+    fn write(&self, messages: &[(Message<Delivery>, HoldReason)]) -> Result<(), TransactionError> {
         let (held, new): (Vec<_>, Vec<_>) =
             messages.iter().partition(|(message, _)| message.body.held.is_some());
-        // Each counts causes in their order, so that nobody waits in a circle; both in one would not.
+        // Updates and inserts each lock cause counters in sorted order. Combining them in one
+        // transaction would break that order and could deadlock.
         if !held.is_empty() {
             self.store.transact_here(|tx| {
                 let now = tx.database().now()?;
-                self.claim_doubts(tx, held.iter().copied(), now)?;
+                self.write_in_doubt_claims(tx, held.iter().copied(), now)?;
                 let renewals = held.iter().filter_map(|(message, reason)| {
                     Some(self.renewal(message, message.body.held.as_deref()?, *reason, now))
                 });
@@ -122,16 +119,16 @@ impl HeldStore {
         }
         self.store.transact_here(|tx| {
             let now = tx.database().now()?;
-            self.claim_doubts(tx, new.iter().copied(), now)?;
+            self.write_in_doubt_claims(tx, new.iter().copied(), now)?;
             let rows = new.iter().map(|(message, reason)| self.row(message, *reason, now));
             park(tx, &self.consumer, rows.collect())
         })
     }
 
-    fn claim_doubts<'a>(
+    fn write_in_doubt_claims<'a>(
         &self,
         tx: &mut DbConnection,
-        messages: impl Iterator<Item = &'a (Waiting<Delivery>, HoldReason)>,
+        messages: impl Iterator<Item = &'a (Message<Delivery>, HoldReason)>,
         now: NaiveDateTime,
     ) -> QueryResult<()> {
         for (message, _) in messages.filter(|(_, reason)| *reason == HoldReason::Unclear) {
@@ -149,11 +146,11 @@ impl HeldStore {
 
     fn row(
         &self,
-        message: &Waiting<Delivery>,
+        message: &Message<Delivery>,
         reason: HoldReason,
         now: NaiveDateTime,
     ) -> NewHeldMessage {
-        let Waiting { body: delivery, deliveries, has_failed, is_doubtful, .. } = message;
+        let Message { body: delivery, deliveries, has_failed, is_in_doubt, .. } = message;
         let event = delivery.event.as_ref().ok();
         let failing_since = has_failed.then_some(now);
         let (body, index) = (delivery.stored_body().into_owned(), delivery.element_index());
@@ -166,7 +163,7 @@ impl HeldStore {
             message_id: delivery.message.msg_id.clone(),
             event_id: event.map(|event| event.id.clone()),
             event_type: event.map(|event| event.event_type.clone()),
-            reason: written(*is_doubtful, reason).as_str(),
+            reason: stored_reason(*is_in_doubt, reason).as_str(),
             detail: detail(delivery, reason),
             body,
             enqueued_at: delivery.message.enqueued_at(),
@@ -182,21 +179,21 @@ impl HeldStore {
 
     fn renewal<'a>(
         &self,
-        message: &'a Waiting<Delivery>,
+        message: &'a Message<Delivery>,
         row: &'a HeldMessage,
         reason: HoldReason,
         now: NaiveDateTime,
     ) -> Renewal<'a> {
         let failing_since = row.failing_since.or(message.has_failed.then_some(now));
         let event = message.body.event.as_ref().ok();
-        let written = written(message.is_doubtful, reason);
+        let stored_reason = stored_reason(message.is_in_doubt, reason);
         let was_unclear = row.reason == HoldReason::Unclear.as_str();
         let is_in_doubt =
-            reason == HoldReason::Unclear || written == HoldReason::Unclear && !was_unclear;
+            reason == HoldReason::Unclear || stored_reason == HoldReason::Unclear && !was_unclear;
         Renewal {
             message: row,
             event: event.map(|event| (event.id.as_str(), event.event_type.as_str())),
-            reason: written,
+            reason: stored_reason,
             detail: &message.body.detail,
             tries: i32::try_from(message.deliveries).unwrap_or(i32::MAX),
             next_try: self.next_try(reason, failing_since, now),
@@ -216,19 +213,19 @@ impl HeldStore {
             NextTry::ByPerson => None,
             NextTry::AfterPause => {
                 let failing_for = failing_since.and_then(|since| (now - since).to_std().ok());
-                let pause = pause(&self.settings, failing_for.unwrap_or_default());
-                Some(now + TimeDelta::from_std(pause).unwrap_or_default())
+                let delay = retry_delay(&self.settings, failing_for.unwrap_or_default());
+                Some(now + TimeDelta::from_std(delay).unwrap_or_default())
             }
         }
     }
 
-    /// Rows of queues that are not configured here are left to those who know them.
-    fn due(
+    /// Skips rows from queues that are not configured in this instance.
+    fn lease_due(
         &self,
         event_type: usize,
         count: usize,
         lease: Duration,
-    ) -> Result<Vec<Waiting<Delivery>>, TransactionError> {
+    ) -> Result<Vec<Message<Delivery>>, TransactionError> {
         let name = self.event_types[event_type].as_str();
         let (now, rows) = self.store.transact_here(|tx| {
             let count = i64::try_from(count).unwrap_or(i64::MAX);
@@ -237,19 +234,19 @@ impl HeldStore {
             Ok((tx.database().now()?, rows))
         })?;
         let received_at = Instant::now();
-        // By the clock that is behind: one that is ahead for a moment would give them all up.
+        // Use the earlier clock, so that one clock jumping ahead cannot exhaust all retries.
         let now = now.min(Utc::now().naive_utc());
         let message = |row: HeldMessage| {
             let queue = self.queues.iter().find(|queue| queue.name == row.queue)?.clone();
             let (tries, failing_since) = (row.tries, row.failing_since);
-            let given_up_at = failing_since.map(|since| {
+            let retry_deadline = failing_since.map(|since| {
                 let failing_for = (now - since).to_std().unwrap_or_default();
                 let left = self.settings.give_up_after.saturating_sub(failing_for);
                 received_at + left
             });
-            let delivery = Delivery::taken(queue, row, received_at, given_up_at);
+            let delivery = Delivery::leased(queue, row, received_at, retry_deadline);
             let event_type = match &delivery.event {
-                // Not always the one that was asked for: the envelope may have changed.
+                // May differ from the requested type if the envelope settings have changed.
                 Ok(event) => {
                     let number = self.event_types.iter().position(|name| *name == event.event_type);
                     number.map_or(EventType::Unknown, EventType::Known)
@@ -258,13 +255,13 @@ impl HeldStore {
             };
             let message =
                 delivery.into_message(Source::Table, event_type, tries.unsigned_abs(), lease);
-            Some(Waiting { has_failed: failing_since.is_some(), ..message })
+            Some(Message { has_failed: failing_since.is_some(), ..message })
         };
         Ok(rows.into_iter().filter_map(message).collect())
     }
 
-    fn ask(&self, is_probe: bool) -> Result<Due, TransactionError> {
-        let mut frame = Frame::new(LOOK_TIME_LIMIT);
+    fn query_due(&self, is_probe: bool) -> Result<Due, TransactionError> {
+        let mut frame = Frame::new(SCAN_TIMEOUT);
         if is_probe {
             frame.claims.push(crate::store::EventKey::new("", "a look"));
             frame.number = rand::random();
@@ -278,35 +275,36 @@ impl HeldStore {
         })
     }
 
-    fn seen(&self, due: &Due) -> Table {
+    fn summarize(&self, due: &Due) -> HeldSummary {
         let is_held = |name: &str| {
-            let is_of = |cause: &HeldCause| cause.event_type.as_deref() == Some(name);
-            due.causes.iter().any(|cause| is_of(cause) && cause.goes_on())
+            let has_type = |cause: &HeldCause| cause.event_type.as_deref() == Some(name);
+            due.causes.iter().any(|cause| has_type(cause) && cause.goes_on())
         };
         let is_paused = |subject: String| due.paused.contains(&subject);
         let (queues, types) = (self.queue_names(), self.event_types.iter().map(String::as_str));
         let types: Vec<&str> = types.collect();
         let bytes: i64 = due.causes.iter().map(|cause| cause.bytes).sum();
-        Table {
-            due: numbers(&types, |name| due.event_types.iter().any(|due| due == name)),
-            held: numbers(&types, is_held),
+        HeldSummary {
+            due: indexes_where(&types, |name| due.event_types.iter().any(|due| due == name)),
+            held: indexes_where(&types, is_held),
             bytes: bytes.try_into().unwrap_or(0),
-            paused_types: numbers(&types, |name| is_paused(format!("type/{name}"))),
-            paused_queues: numbers(&queues, |name| is_paused(format!("queue/{name}"))),
+            paused_types: indexes_where(&types, |name| is_paused(format!("type/{name}"))),
+            paused_queues: indexes_where(&queues, |name| is_paused(format!("queue/{name}"))),
         }
     }
 }
 
-/// A message that is too long can end the connection, so that is no sign that the database is down.
-fn park_error(error: &TransactionError) -> ParkError {
+/// A lost connection does not count as an outage, because an oversized message can cause it.
+fn hold_error(error: &TransactionError) -> HoldError {
     match error {
-        TransactionError::Database(error) if error.class != ErrorClass::Down => ParkError::Refused,
-        _ => ParkError::Down,
+        TransactionError::Database(error) if error.class != ErrorClass::Down => HoldError::Refused,
+        _ => HoldError::Unavailable,
     }
 }
 
-/// A table that cannot be read is no reason to stop applying events.
-fn unless_down<T: Default>(error: &TransactionError) -> Option<T> {
+/// Returns an empty result unless the error is an outage, so that an unreadable held table does not
+/// stop events from being applied.
+fn empty_unless_outage<T: Default>(error: &TransactionError) -> Option<T> {
     match error {
         TransactionError::Database(error)
             if !matches!(error.class, ErrorClass::Down | ErrorClass::Lost) =>
@@ -317,30 +315,30 @@ fn unless_down<T: Default>(error: &TransactionError) -> Option<T> {
     }
 }
 
-/// Of those names that are so.
-fn numbers(names: &[&str], is_so: impl Fn(&str) -> bool) -> Vec<usize> {
+fn indexes_where(names: &[&str], matches: impl Fn(&str) -> bool) -> Vec<usize> {
     let names = names.iter().enumerate();
-    names.filter(|(_, name)| is_so(name)).map(|(number, _)| number).collect()
+    names.filter(|(_, name)| matches(name)).map(|(number, _)| number).collect()
 }
 
-/// The pause after a failure of an event that has failed for this long: as long as that, so that each is twice the
-/// one before.
-fn pause(settings: &Held, failing_for: Duration) -> Duration {
-    failing_for.clamp(settings.first_pause.min(settings.longest_pause), settings.longest_pause)
+/// Waiting about as long as the event has been failing doubles the delay with each attempt.
+fn retry_delay(settings: &Held, failing_for: Duration) -> Duration {
+    let backoff = Backoff::new(settings.first_pause, settings.longest_pause);
+    // Clamp again so that jitter never goes below the configured minimum.
+    backoff.clamp(Jitter::random().apply(backoff.clamp(failing_for)))
 }
 
-/// The reason that is written down. Where nobody knows whether an event took effect, the next try has to know that.
-fn written(is_doubtful: bool, reason: HoldReason) -> HoldReason {
+/// An in-doubt message is stored as `unclear`, so that the next attempt distrusts its claim.
+fn stored_reason(is_in_doubt: bool, reason: HoldReason) -> HoldReason {
     use HoldReason::{Conflict, PastHorizon, Rejected};
     match reason {
         Conflict | PastHorizon | Rejected => reason,
-        _ if is_doubtful => HoldReason::Unclear,
+        _ if is_in_doubt => HoldReason::Unclear,
         _ => reason,
     }
 }
 
 fn detail(delivery: &Delivery, reason: HoldReason) -> String {
-    let untried = match reason {
+    let fallback = match reason {
         _ if !delivery.detail.is_empty() => return delivery.detail.clone(),
         HoldReason::UnknownType => {
             let event_type = delivery.event.as_ref().map(|event| event.event_type.as_str());
@@ -352,29 +350,24 @@ fn detail(delivery: &Delivery, reason: HoldReason) -> String {
         HoldReason::TypeClosed => "not tried yet: the last events of its type failed",
         HoldReason::Paused => "not tried yet: its type is paused (`hapax pause` says by whom)",
         HoldReason::Crowded => "not tried yet: its type has more events than it can apply in time",
-        HoldReason::Suspect => "it was delivered often, and nobody saw what became of it",
-        HoldReason::Drained => "not tried to the end: the service ended",
-        HoldReason::Failing => {
-            "its transaction did not end: its applier waits for something without a time limit"
-        }
+        HoldReason::Suspect => "delivered repeatedly with no outcome; it may be crashing hapax",
+        HoldReason::Drained => "the service shut down before the event was applied",
+        HoldReason::Failing => "the transaction hung; add timeouts to the applier's blocking calls",
         _ => "",
     };
-    untried.to_owned()
+    fallback.to_owned()
 }
 
-fn tell(observer: &Observer, (message, reason): &(Waiting<Delivery>, HoldReason)) {
+fn report(observer: &Observer, (message, reason): &(Message<Delivery>, HoldReason)) {
     let delivery = &message.body;
     let (queue, message_id) = (delivery.queue.name.as_str(), delivery.message.msg_id.as_str());
     let event_id = delivery.event.as_ref().ok().map(|event| event.id.as_str());
-    let is_for_a_person = reason.is_for_a_person();
-    let (reason, detail) = (written(message.is_doubtful, *reason), detail(delivery, *reason));
-    match is_for_a_person {
-        true => {
-            tracing::warn!(queue, message_id, event_id, reason = reason.as_str(), detail, "held");
-        }
-        false => {
-            tracing::debug!(queue, message_id, event_id, reason = reason.as_str(), detail, "held");
-        }
+    let is_dead_letter = reason.is_for_a_person();
+    let (reason, detail) = (stored_reason(message.is_in_doubt, *reason), detail(delivery, *reason));
+    if is_dead_letter {
+        tracing::warn!(queue, message_id, event_id, reason = reason.as_str(), detail, "held");
+    } else {
+        tracing::debug!(queue, message_id, event_id, reason = reason.as_str(), detail, "held");
     }
     let detail = detail.as_str();
     match delivery.held {
@@ -388,10 +381,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn pauses_grow_with_the_time_that_an_event_has_failed() {
-        for (failing_for, pause) in [(0, 1), (1, 1), (10, 10), (100, 100), (86_400, 600)] {
-            let found = super::pause(&Held::default(), Duration::from_secs(failing_for));
-            assert_eq!(found.as_secs(), pause, "{failing_for}");
+    fn retry_delay_grows_with_the_time_since_the_first_failure() {
+        for (failing_for, delay) in [(0, 1), (1, 1), (10, 10), (100, 100), (86_400, 600)] {
+            let found = retry_delay(&Held::default(), Duration::from_secs(failing_for));
+            assert!(((delay * 4 / 5).max(1)..=delay).contains(&found.as_secs()), "{found:?}");
         }
     }
 }

@@ -1,0 +1,160 @@
+//! Admits messages to their type's queue, tracks copies of an event, and holds the overflow.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use super::state::Scheduler;
+use super::type_queue::{TypeQueue, remove_where};
+use super::types::{EventType, Message, Source};
+use crate::outcome::{HoldReason, SUSPECT_DELIVERIES};
+
+/// A held message becomes a dead letter after this many deliveries without a recorded outcome.
+const MAX_DELIVERIES: u32 = 9;
+/// Messages should wait in memory for at most the visibility timeout divided by this.
+const MAX_WAIT_DIVISOR: u32 = 4;
+
+impl<B: Clone> Scheduler<B> {
+    /// Queues a message for its type's next batch, unless it must be held or ignored.
+    pub(super) fn admit(&mut self, message: Message<B>) {
+        let event_type = match message.event_type {
+            EventType::Known(event_type) => event_type,
+            EventType::Ignored => return self.settle(message),
+            EventType::Unknown => {
+                return self.hold_buffer.push(message, HoldReason::UnknownType, self.now);
+            }
+            EventType::Malformed => {
+                return self.hold_buffer.push(message, HoldReason::Malformed, self.now);
+            }
+        };
+        if let Some(reason) = self.reason_to_hold(&message, event_type) {
+            return self.hold_buffer.push(message, reason, self.now);
+        }
+        if let Some(copies) = self.in_flight_ids.get_mut(&message.event_hash) {
+            match message.source {
+                Source::Queue(_) => copies.push_back(message),
+                // The attempt in flight may hang, so leave the row available to other instances.
+                Source::Table => self.spill(message),
+            }
+            return;
+        }
+        self.in_flight_ids.insert(message.event_hash, VecDeque::new());
+        let is_suspect = message.deliveries >= SUSPECT_DELIVERIES;
+        if is_suspect || message.has_failed {
+            self.types[event_type].push_group(vec![message], self.now);
+        } else {
+            self.types[event_type].waiting.push_back(message);
+        }
+    }
+
+    /// Holds a message for any instance to lease. This instance waits until its next scan.
+    pub(super) fn spill(&mut self, message: Message<B>) {
+        if let EventType::Known(event_type) = message.event_type {
+            self.types[event_type].has_due_rows = false;
+        }
+        self.hold_buffer.push(message, HoldReason::Crowded, self.now);
+    }
+
+    fn reason_to_hold(&self, message: &Message<B>, event_type: usize) -> Option<HoldReason> {
+        let type_queue = &self.types[event_type];
+        let is_row = message.source == Source::Table;
+        let is_probe = type_queue.is_probe_due(self.now) && (is_row || !type_queue.has_work());
+        let reasons = [
+            (self.is_drain_over(), HoldReason::Drained),
+            (!is_row && message.deliveries >= SUSPECT_DELIVERIES, HoldReason::Suspect),
+            (message.deliveries >= MAX_DELIVERIES, HoldReason::GivenUp),
+            (type_queue.paused, HoldReason::Paused),
+            (type_queue.is_suspended() && !is_probe, HoldReason::TypeClosed),
+        ];
+        reasons.into_iter().find(|(applies, _)| *applies).map(|(_, reason)| reason)
+    }
+
+    /// Ends an event ID's time in flight and admits its next copy.
+    pub(super) fn release(&mut self, event_hash: u64) {
+        let mut copies = self.in_flight_ids.remove(&event_hash).unwrap_or_default();
+        while let Some(next) = copies.pop_front() {
+            self.admit(next);
+            if let Some(behind) = self.in_flight_ids.get_mut(&event_hash) {
+                return *behind = copies;
+            }
+        }
+    }
+
+    /// Lets a redelivery replace the waiting original, because only the latest receipt handle is
+    /// valid. An original that is already queued for a batch stays, and the redelivery waits behind
+    /// it.
+    pub(super) fn replace_original(&mut self, mut message: Message<B>) -> Message<B> {
+        let is_copy = |old: &Message<B>| old.is_same(&message);
+        let behind = self.in_flight_ids.get_mut(&message.event_hash);
+        let index = behind.as_ref().and_then(|copies| copies.iter().position(is_copy));
+        let old = match (behind, index) {
+            (Some(copies), Some(index)) => copies.remove(index),
+            _ => self.hold_buffer.take_copy(is_copy),
+        };
+        if let Some(old) = old {
+            self.memory.release(1, old.bytes);
+            // The original was in memory all along, so no crash caused the redelivery.
+            message.deliveries = 1;
+        }
+        message
+    }
+
+    /// Releases the copies of an in-doubt event once its state is stored. Redeliveries of the same
+    /// message are settled instead, so that the latest receipt handle deletes it.
+    pub(super) fn release_in_doubt(&mut self, message: &Message<B>) {
+        let behind = self.in_flight_ids.get_mut(&message.event_hash);
+        let same = behind.map(|behind| remove_where(behind, |copy| copy.is_same(message)));
+        same.into_iter().flatten().for_each(|copy| self.settle(copy));
+        self.release(message.event_hash);
+    }
+
+    /// Settles an applied or duplicate message.
+    pub(super) fn finish(&mut self, message: Message<B>) {
+        self.progress_at = self.now;
+        // The remaining copies only need a duplicate check, so they can run concurrently.
+        for copy in self.in_flight_ids.remove(&message.event_hash).unwrap_or_default() {
+            self.admit(copy);
+            self.in_flight_ids.remove(&message.event_hash);
+        }
+        self.settle(message);
+    }
+
+    /// Holds a message that was admitted earlier.
+    pub(super) fn hold(&mut self, message: Message<B>, reason: HoldReason) {
+        if reason.is_for_a_person() {
+            self.progress_at = self.now;
+        }
+        // Copies of an in-doubt event must wait until its state is stored.
+        if reason != HoldReason::Unclear {
+            self.release(message.event_hash);
+        }
+        self.hold_buffer.push(message, reason, self.now);
+    }
+
+    /// Lets go of a message that is applied, held or ignored. A queue message is then deleted.
+    pub(super) fn settle(&mut self, message: Message<B>) {
+        match message.source {
+            Source::Queue(queue) => self.settled.entry(queue).or_default().push(message),
+            Source::Table => self.memory.release(1, message.bytes),
+        }
+    }
+
+    pub(super) fn hold_waiting(&mut self, event_type: usize, reason: HoldReason) {
+        let waiting = self.types[event_type].remove_where(|_| true);
+        waiting.into_iter().for_each(|message| self.hold(message, reason));
+    }
+
+    /// Holds the newest messages of the most loaded type until the rest can be applied in time.
+    pub(super) fn spill_overflow(&mut self) {
+        let capacity =
+            self.shortest_visibility() / MAX_WAIT_DIVISOR * self.settings.connections as u32;
+        let (now, responsive_at) = (self.now, self.database.responsive_at());
+        let load = |t: &TypeQueue<B>| t.load(responsive_at, now);
+        while self.types.iter().map(load).sum::<Duration>() > capacity {
+            let longest = self.types.iter_mut().max_by_key(|t| load(t));
+            let newest = longest.and_then(|t| t.waiting.pop_back());
+            let newest = newest.expect("a type with load has waiting messages");
+            self.release(newest.event_hash);
+            self.spill(newest);
+        }
+    }
+}

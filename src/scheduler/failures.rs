@@ -1,0 +1,68 @@
+//! Counts an event type's consecutive failures and trips its circuit breaker.
+
+use std::time::{Duration, Instant};
+
+use crate::support::backoff::{Backoff, Jitter};
+use crate::support::breaker::CircuitBreaker;
+
+/// Just below the one-second lock timeout, so that a timed-out lock wait counts as slow.
+pub const SLOW_TRANSACTION: Duration = Duration::from_millis(900);
+/// A lower threshold would suspend types for which only some events fail.
+const TRIP_THRESHOLD: u32 = 20;
+/// A slow failure counts this many times, because it kept a connection from other types.
+const SLOW_FAILURE_WEIGHT: u32 = 7;
+const PROBE_BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(60));
+/// Long enough for the messages held when the breaker tripped to reach the table.
+const STALE_AFTER: Duration = Duration::from_secs(5);
+
+pub struct FailureTracker {
+    count: u32,
+    breaker: CircuitBreaker,
+}
+
+impl FailureTracker {
+    pub fn new(jitter: Jitter) -> Self {
+        Self { count: 0, breaker: CircuitBreaker::new(PROBE_BACKOFF, jitter) }
+    }
+
+    pub fn is_clear(&self) -> bool {
+        self.count == 0
+    }
+
+    /// Whether the failures add up to more than one slow failure.
+    pub fn is_recurring(&self) -> bool {
+        self.count > SLOW_FAILURE_WEIGHT
+    }
+
+    pub fn is_tripped(&self) -> bool {
+        self.breaker.is_open()
+    }
+
+    pub fn probe_at(&self) -> Option<Instant> {
+        self.breaker.probe_at()
+    }
+
+    pub fn record(&mut self, took: Duration, now: Instant) {
+        self.count += if took > SLOW_TRANSACTION { SLOW_FAILURE_WEIGHT } else { 1 };
+        if self.count >= TRIP_THRESHOLD {
+            self.trip(took, now);
+        }
+    }
+
+    /// The backoff starts at `took` or more, so that slow probes do not monopolize a connection.
+    pub fn trip(&mut self, took: Duration, now: Instant) {
+        self.breaker.trip(now, if self.is_tripped() { Duration::ZERO } else { took });
+    }
+
+    pub fn reset(&mut self) {
+        self.count = 0;
+        self.breaker.reset();
+    }
+
+    /// Resets the breaker if a probe is long overdue.
+    pub fn reset_if_stale(&mut self, now: Instant) {
+        if self.probe_at().is_some_and(|at| now >= at + STALE_AFTER) {
+            self.reset();
+        }
+    }
+}
