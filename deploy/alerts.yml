@@ -1,4 +1,4 @@
-# Alert rules for Prometheus. alerts_test.yml tries them; `hapax_…` is described in docs/operating.md.
+# Prometheus alert rules, tested by alerts_test.yml. docs/monitoring.md describes the metrics.
 groups:
   - name: hapax
     rules:
@@ -7,16 +7,16 @@ groups:
         for: 2m
         labels: { severity: page }
         annotations:
-          summary: "{{ $labels.instance }} does not answer"
-          description: "Messages stay at their queues, which drop them at their greatest age. See the log of the service."
+          summary: "{{ $labels.instance }} is not responding"
+          description: "Unprocessed messages expire from their queues after max_unacked. Check the service log."
 
       - alert: HapaxNotReady
         expr: hapax_trouble{part!="service"} == 1
         for: 5m
         labels: { severity: page }
         annotations:
-          summary: "{{ $labels.instance }} does not work: {{ $labels.part }}"
-          description: "/readyz and the page of the service say why. Messages stay at their queues, which drop them at their greatest age."
+          summary: "{{ $labels.instance }} is not ready: {{ $labels.part }}"
+          description: "See /readyz or the admin UI for the reason. Unprocessed messages expire from their queues after max_unacked."
 
       - alert: HapaxNotPolled
         expr: >
@@ -25,10 +25,10 @@ groups:
         for: 10m
         labels: { severity: page }
         annotations:
-          summary: "{{ $labels.instance }} does not poll {{ $labels.queue }}"
-          description: "The queue drops messages at the age of {{ $value | humanizeDuration }}. `hapax pause` lists what somebody has paused; /readyz says what does not work."
+          summary: "{{ $labels.instance }} is not polling {{ $labels.queue }}"
+          description: "Messages expire from the queue after {{ $value | humanizeDuration }}. Run `hapax pause` to list paused queues, and check /readyz for health issues."
 
-      # The age is that of the last poll that brought any message: it says nothing of a queue that is empty now.
+      # The age comes from the last non-empty poll, so it is stale once the queue is empty.
       - alert: HapaxFallsBehind
         expr: >
           hapax_oldest_message_age_seconds > 0.5 * hapax_oldest_message_age_limit_seconds
@@ -36,16 +36,16 @@ groups:
         for: 2m
         labels: { severity: page }
         annotations:
-          summary: "Messages of {{ $labels.queue }} have waited for half of the time after which the queue drops them"
-          description: "Start more instances, or look for what is slow in the database."
+          summary: "Messages in queue {{ $labels.queue }} are more than halfway to expiry"
+          description: "Start more instances or check the database for slow statements."
 
       - alert: HapaxTypeClosed
         expr: max by (job, event_type) (hapax_closed_event_type) == 1
         for: 10m
         labels: { severity: ticket }
         annotations:
-          summary: "Events of the type {{ $labels.event_type }} are held untried: the last ones failed, or somebody paused it"
-          description: "`hapax pause` lists what is paused; `hapax held causes`, or the page of the service, says what failed. They follow when it is mended."
+          summary: "Event type {{ $labels.event_type }} is suspended (circuit breaker open) or paused"
+          description: "Its events are held until it recovers or is resumed. Run `hapax pause` to list paused types. See `hapax held causes` or the admin UI for errors."
 
       # All instances count the same table.
       - alert: HapaxNeedsDecision
@@ -55,27 +55,27 @@ groups:
         for: 10m
         labels: { severity: ticket }
         annotations:
-          summary: "{{ $value }} held messages wait for a decision"
-          description: "Look at their causes on the page of the service, or with `hapax held causes`."
+          summary: "{{ $value }} held messages need operator action"
+          description: "Review the causes in the admin UI or with `hapax held causes`."
 
-      # A type of few events fails without being closed.
+      # A low-volume event type can keep failing without opening its circuit breaker.
       - alert: HapaxFails
         expr: >
           max by (job, reason) (hapax_held_message_oldest_age_seconds{reason=~"failing|unknown_type"}) > 3600
         labels: { severity: ticket }
         annotations:
-          summary: "Events have failed for {{ $value | humanizeDuration }}"
-          description: "They are tried again by themselves, or wait for an instance that has an applier for their type; `hapax held causes`, or the page of the service, says why they fail."
+          summary: "Events have been failing for {{ $value | humanizeDuration }}"
+          description: "The events are being retried, or no instance has an applier for their type. See `hapax held causes` or the admin UI for errors."
 
       - alert: HapaxUnsent
         expr: max by (job, target) (hapax_outbox_dead_messages) > 0
         for: 10m
         labels: { severity: ticket }
         annotations:
-          summary: "{{ $value }} messages to {{ $labels.target }} wait for a decision"
-          description: "The target refused them, or was away for too long: `hapax outbox list` says why."
+          summary: "{{ $value }} messages to {{ $labels.target }} need operator action"
+          description: "The target rejected the messages or was unavailable for too long. Run `hapax outbox list` for details."
 
-      # Such as one that has said that it wants no more.
+      # Also covers a target that was paused because it asked for no more messages.
       - alert: HapaxSendsNothing
         expr: >
           max by (job, target) (hapax_outbox_waiting_messages) > 0
@@ -83,12 +83,12 @@ groups:
         for: 30m
         labels: { severity: ticket }
         annotations:
-          summary: "{{ $value }} messages to {{ $labels.target }} wait, and none is sent"
-          description: "`hapax pause` lists what is paused, also by the target itself; `hapax outbox list` says what failed."
+          summary: "{{ $value }} messages to {{ $labels.target }} are waiting, but none are being sent"
+          description: "Run `hapax pause` to see whether an operator or the target itself paused sending. Run `hapax outbox list` for errors."
 
       - alert: HapaxRestarts
         expr: increase(hapax_actor_restarts_total{actor="router"}[15m]) > 3
         labels: { severity: ticket }
         annotations:
-          summary: "Parts of {{ $labels.instance }} are started anew again and again"
-          description: "/status of the service tells how they ended."
+          summary: "Actors on {{ $labels.instance }} are restarting repeatedly"
+          description: "See /status for the last exit reason."

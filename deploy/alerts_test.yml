@@ -3,14 +3,14 @@ rule_files: [alerts.yml]
 evaluation_interval: 1m
 
 tests:
-  - name: nothing is wrong
+  - name: no alert fires for a healthy service
     interval: 1m
     input_series:
       - { series: 'up{job="hapax",instance="a"}', values: '1x30' }
       - { series: 'hapax_polls_total{job="hapax",instance="a",queue="orders"}', values: '0+20x30' }
       - { series: 'hapax_empty_polls_total{job="hapax",instance="a",queue="orders"}', values: '0+20x30' }
       - { series: 'hapax_trouble{job="hapax",instance="a",part="database"}', values: '1x2 0x28' }
-      # The last message was old, and since then the queue is empty.
+      # The last message was old, and the queue has been empty since.
       - { series: 'hapax_oldest_message_age_seconds{job="hapax",instance="a",queue="orders"}', values: '3000x30' }
       - { series: 'hapax_oldest_message_age_limit_seconds{job="hapax",instance="a",queue="orders"}', values: '3600x30' }
       - { series: 'hapax_closed_event_type{job="hapax",instance="a",event_type="order.paid"}', values: '0x30' }
@@ -34,7 +34,7 @@ tests:
       - { eval_time: 30m, alertname: HapaxSendsNothing }
       - { eval_time: 25m, alertname: HapaxRestarts }
 
-  - name: each alert fires, and clears
+  - name: each alert fires and clears
     interval: 1m
     input_series:
       - { series: 'up{job="hapax",instance="b"}', values: '0x15 1x45' }
@@ -56,71 +56,71 @@ tests:
         exp_alerts:
           - exp_labels: { severity: page, job: hapax, instance: b }
             exp_annotations:
-              summary: "b does not answer"
-              description: "Messages stay at their queues, which drop them at their greatest age. See the log of the service."
+              summary: "b is not responding"
+              description: "Unprocessed messages expire from their queues after max_unacked. Check the service log."
       - eval_time: 15m
         alertname: HapaxNotReady
         exp_alerts:
           - exp_labels: { severity: page, job: hapax, instance: a, part: queue/orders }
             exp_annotations:
-              summary: "a does not work: queue/orders"
-              description: "/readyz and the page of the service say why. Messages stay at their queues, which drop them at their greatest age."
+              summary: "a is not ready: queue/orders"
+              description: "See /readyz or the admin UI for the reason. Unprocessed messages expire from their queues after max_unacked."
       - eval_time: 15m
         alertname: HapaxNotPolled
         exp_alerts:
           - exp_labels: { severity: page, job: hapax, instance: a, queue: orders }
             exp_annotations:
-              summary: "a does not poll orders"
-              description: "The queue drops messages at the age of 1h 0m 0s. `hapax pause` lists what somebody has paused; /readyz says what does not work."
+              summary: "a is not polling orders"
+              description: "Messages expire from the queue after 1h 0m 0s. Run `hapax pause` to list paused queues, and check /readyz for health issues."
       - eval_time: 15m
         alertname: HapaxFallsBehind
         exp_alerts:
           - exp_labels: { severity: page, job: hapax, instance: a, queue: orders }
             exp_annotations:
-              summary: "Messages of orders have waited for half of the time after which the queue drops them"
-              description: "Start more instances, or look for what is slow in the database."
+              summary: "Messages in queue orders are more than halfway to expiry"
+              description: "Start more instances or check the database for slow statements."
       - eval_time: 15m
         alertname: HapaxTypeClosed
         exp_alerts:
           - exp_labels: { severity: ticket, job: hapax, event_type: order.paid }
             exp_annotations:
-              summary: "Events of the type order.paid are held untried: the last ones failed, or somebody paused it"
-              description: "`hapax pause` lists what is paused; `hapax held causes`, or the page of the service, says what failed. They follow when it is mended."
+              summary: "Event type order.paid is suspended (circuit breaker open) or paused"
+              description: "Its events are held until it recovers or is resumed. Run `hapax pause` to list paused types. See `hapax held causes` or the admin UI for errors."
       - eval_time: 15m
         alertname: HapaxNeedsDecision
         exp_alerts:
           - exp_labels: { severity: ticket, job: hapax }
             exp_annotations:
-              summary: "3 held messages wait for a decision"
-              description: "Look at their causes on the page of the service, or with `hapax held causes`."
+              summary: "3 held messages need operator action"
+              description: "Review the causes in the admin UI or with `hapax held causes`."
       - eval_time: 15m
         alertname: HapaxFails
         exp_alerts:
           - exp_labels: { severity: ticket, job: hapax, reason: failing }
             exp_annotations:
-              summary: "Events have failed for 1h 10m 0s"
-              description: "They are tried again by themselves, or wait for an instance that has an applier for their type; `hapax held causes`, or the page of the service, says why they fail."
+              summary: "Events have been failing for 1h 10m 0s"
+              description: "The events are being retried, or no instance has an applier for their type. See `hapax held causes` or the admin UI for errors."
       - eval_time: 15m
         alertname: HapaxUnsent
         exp_alerts:
           - exp_labels: { severity: ticket, job: hapax, target: mail }
             exp_annotations:
-              summary: "2 messages to mail wait for a decision"
-              description: "The target refused them, or was away for too long: `hapax outbox list` says why."
+              summary: "2 messages to mail need operator action"
+              description: "The target rejected the messages or was unavailable for too long. Run `hapax outbox list` for details."
       - eval_time: 35m
         alertname: HapaxSendsNothing
         exp_alerts:
           - exp_labels: { severity: ticket, job: hapax, target: mail }
             exp_annotations:
-              summary: "7 messages to mail wait, and none is sent"
-              description: "`hapax pause` lists what is paused, also by the target itself; `hapax outbox list` says what failed."
+              summary: "7 messages to mail are waiting, but none are being sent"
+              description: "Run `hapax pause` to see whether an operator or the target itself paused sending. Run `hapax outbox list` for errors."
       - eval_time: 15m
         alertname: HapaxRestarts
         exp_alerts:
           - exp_labels: { severity: ticket, job: hapax, instance: a, actor: router }
             exp_annotations:
-              summary: "Parts of a are started anew again and again"
-              description: "/status of the service tells how they ended."
+              summary: "Actors on a are restarting repeatedly"
+              description: "See /status for the last exit reason."
       - { eval_time: 50m, alertname: HapaxDown }
       - { eval_time: 50m, alertname: HapaxNotReady }
       - { eval_time: 50m, alertname: HapaxNotPolled }
