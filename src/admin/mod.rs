@@ -1,14 +1,19 @@
-//! The service as seen from outside: metrics, health, status, and the page for whoever is on call.
+//! The admin HTTP server: health checks, metrics, the admin UI and its JSON API.
 
-mod access;
+mod auth;
 mod history;
-mod http;
-mod metrics;
-mod page;
+#[path = "../ops/json.rs"]
+mod json;
+mod monitoring;
+mod openapi;
+mod params;
+mod response;
+mod routes;
+mod server;
+mod state;
 mod throttle;
+mod ui;
 
-pub use http::{AdminServer, RuntimeHandles, Seen, Window};
-pub use metrics::Metrics;
-
-/// Connections to the database that the page has: one to look, one to act.
-pub const PAGE_CONNECTIONS: u32 = 2;
+pub use crate::telemetry::Metrics;
+pub use server::AdminServer;
+pub use state::{PAGE_CONNECTIONS, RuntimeHandles, Seen, Window};

@@ -1,4 +1,4 @@
-//! Limits wrong tokens per client address.
+//! Limits invalid tokens per client address.
 
 use std::collections::VecDeque;
 use std::net::IpAddr;
@@ -7,7 +7,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 const WINDOW: Duration = Duration::from_secs(1);
-/// Wrong tokens allowed per address within the window.
+/// Invalid tokens allowed per address within the window.
 pub const MAX_FAILURES: usize = 10;
 /// At this size the oldest entry is dropped, so a full list never blocks another address.
 const CAPACITY: usize = 4096;

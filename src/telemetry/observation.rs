@@ -1,4 +1,4 @@
-//! What happens in the pipeline, for those who watch it.
+//! Pipeline notifications for metrics, traces and user-supplied observers.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,18 +9,19 @@ use crate::event::TraceParent;
 use crate::outcome::HoldReason;
 use crate::store::{Hash, HeldCause};
 
-/// One thing that happened. `event_id` is the idempotency key, `message_id` the queue's; `reason`,
-/// `detail` and `why` are sentences for a person.
+/// A notification from the pipeline. `event_id` is the idempotency key, and `message_id` is the ID
+/// assigned by the queue. Strings named `reason`, `detail` or `why` are human-readable messages.
 #[allow(missing_docs)]
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Observation<'a> {
-    /// A poll came back. `oldest_age` is the greatest age of its messages since they were sent.
+    /// A poll succeeded. `oldest_age` is the time since its oldest message was enqueued.
     Polled { queue: &'a str, received: usize, oldest_age: Option<Duration> },
     /// A poll failed.
     PollFailed { queue: &'a str, reason: &'a str },
-    /// A batch was committed, or looked at and found to be known.
+    /// A batch was committed, or contained only events that were already claimed.
     Committed { event_type: &'a str, events: usize, took: Duration },
-    /// The event was committed now, `waited` after it came into memory; its transaction `took` so long.
+    /// An event was committed. `waited` is the time it spent in memory, and `took` is the duration
+    /// of its transaction. `from_table` is true if the message had been held.
     Applied {
         event_type: &'a str,
         event_id: &'a str,
@@ -31,9 +32,9 @@ pub enum Observation<'a> {
         from_table: bool,
         traceparent: Option<TraceParent>,
     },
-    /// The event was committed before; nothing changed.
+    /// The event was already committed, so nothing changed.
     Duplicate { event_type: &'a str, event_id: &'a str, message_id: &'a str },
-    /// A try failed and was rolled back.
+    /// An attempt failed and was rolled back.
     Failed {
         event_type: &'a str,
         event_id: &'a str,
@@ -44,17 +45,18 @@ pub enum Observation<'a> {
     },
     /// The message was written to `held_message`.
     Held { queue: &'a str, message_id: &'a str, reason: HoldReason, detail: &'a str },
-    /// A message that was held before was tried, or its turn did not come, and it is held again.
+    /// A held message was loaded for a retry and is held again, with or without an attempt.
     HeldAgain { queue: &'a str, message_id: &'a str, reason: HoldReason, detail: &'a str },
     /// The message was deleted from the queue.
     Deleted { queue: &'a str, message_id: &'a str },
-    /// The message could not be deleted; the queue brings it again.
+    /// The message could not be deleted, so the queue will redeliver it.
     NotDeleted { queue: &'a str, message_id: &'a str, why: &'a str },
-    /// What is held by now, by reason.
+    /// The current counts of held messages, by cause.
     HeldCounted { causes: &'a [HeldCause] },
     /// Claims of events before the horizon (UTC) were deleted.
     Purged { event_type: &'a str, horizon: NaiveDateTime, claims: usize },
-    /// A message of the outbox was sent, `waited` after it was written. `key` names it downstream.
+    /// An outbox message was sent. `waited` is the time since it was written, and `key` is its
+    /// idempotency key.
     Sent {
         target: &'a str,
         event_id: &'a str,
@@ -62,7 +64,7 @@ pub enum Observation<'a> {
         waited: Duration,
         traceparent: Option<TraceParent>,
     },
-    /// A message of the outbox was refused, or could not be sent.
+    /// An outbox message was rejected by its target or could not be sent.
     NotSent {
         target: &'a str,
         event_id: &'a str,
@@ -70,11 +72,11 @@ pub enum Observation<'a> {
         reason: &'a str,
         traceparent: Option<TraceParent>,
     },
-    /// Messages of the outbox that wait to be sent, and for a person, 10,000 at most each.
+    /// The counts of a target's waiting messages and dead letters, each capped at 10,000.
     OutboxCounted { target: &'a str, waiting: usize, dead: usize },
-    /// A delete request failed and will be sent again.
+    /// A delete request failed and will be retried.
     DeleteFailed { queue: &'a str, reason: &'a str },
 }
 
-/// Called for each observation, on the actors' own threads: it must be quick and must not block.
+/// A callback for observations. It runs on the actors' threads and must not block.
 pub type Observer = Arc<dyn Fn(&Observation<'_>) + Send + Sync>;

@@ -1,4 +1,5 @@
-//! Spans for an OpenTelemetry collector, as JSON over HTTP: <https://opentelemetry.io/docs/specs/otlp/>.
+//! Exports spans to an OpenTelemetry collector as JSON over HTTP.
+//! See <https://opentelemetry.io/docs/specs/otlp/>.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -7,21 +8,20 @@ use serde_json::{Value, json};
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 
+use super::observation::Observation;
 use crate::config;
 use crate::event::{SpanPlace, Tracing};
 use crate::support::http::{Connections, with_causes};
-use crate::telemetry::Observation;
 
-/// Spans that wait to be sent; more are left out.
-const MAX_WAITING: usize = 8_192;
-/// Spans that one request has.
+/// Capacity of the export buffer. Further spans are dropped.
+const BUFFER_CAPACITY: usize = 8_192;
+/// A request is sent as soon as this many spans are collected.
 const MAX_BATCH: usize = 1_024;
-/// So long spans are gathered.
-const PAUSE: Duration = Duration::from_secs(1);
-/// Longest time that a request may take.
-const TIMEOUT: Duration = Duration::from_secs(5);
+/// How long to wait for a batch to fill.
+const LINGER: Duration = Duration::from_secs(1);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The numbers of the protocol's `SpanKind`.
+/// OTLP `SpanKind` values.
 #[derive(Clone, Copy)]
 enum Kind {
     Client = 3,
@@ -30,7 +30,7 @@ enum Kind {
 }
 
 struct Span {
-    place: SpanPlace,
+    context: SpanPlace,
     kind: Kind,
     name: String,
     took: Duration,
@@ -39,30 +39,29 @@ struct Span {
     error: Option<String>,
 }
 
-/// Makes spans of what happens.
+/// Converts observations to spans.
 pub struct Traces {
     tracing: Tracing,
     spans: mpsc::Sender<Span>,
 }
 
 impl Traces {
-    /// Sends them from the current actix system. The task ends when this is dropped and everything was sent.
-    ///
-    /// # Errors
-    /// The TLS library could not be initialised.
+    /// Spawns the exporter on the current actix system. The task flushes and exits once `Self` is
+    /// dropped. Fails if TLS cannot be initialized.
     pub fn start(
         config: &config::Traces,
         consumer: &str,
     ) -> reqwest::Result<(Self, JoinHandle<()>)> {
-        let (sender, spans) = mpsc::channel(MAX_WAITING);
-        let connections = Connections::new(&config.endpoint, |builder| builder.timeout(TIMEOUT))?;
+        let (sender, spans) = mpsc::channel(BUFFER_CAPACITY);
+        let connections =
+            Connections::new(&config.endpoint, |builder| builder.timeout(REQUEST_TIMEOUT))?;
         let resource = attributes(&[("service.name", consumer.to_owned())]);
-        let collector = Collector { connections, config: config.clone(), resource };
-        let work = actix::spawn(collector.carry(spans));
-        Ok((Self { tracing: config.tracing(consumer), spans: sender }, work))
+        let exporter = Exporter { connections, config: config.clone(), resource };
+        let task = actix::spawn(exporter.run(spans));
+        Ok((Self { tracing: config.tracing(consumer), spans: sender }, task))
     }
 
-    /// Adds the spans of what happened. Never waits.
+    /// Queues the spans for an observation without blocking.
     pub fn observe(&self, observation: &Observation<'_>) {
         match observation {
             Observation::Applied {
@@ -75,8 +74,8 @@ impl Traces {
                 traceparent,
                 ..
             } => {
-                let Some(place) = self.tracing.of_event(event_id, *traceparent) else { return };
-                self.apply(place, event_type, *took, None);
+                let Some(context) = self.tracing.of_event(event_id, *traceparent) else { return };
+                self.apply(context, event_type, *took, None);
                 let attributes = vec![
                     ("messaging.operation.type", "process".to_owned()),
                     ("messaging.destination.name", (*queue).to_owned()),
@@ -84,81 +83,81 @@ impl Traces {
                     ("hapax.event.id", (*event_id).to_owned()),
                 ];
                 let name = format!("process {event_type}");
-                self.add(place, Kind::Consumer, name, *waited, attributes, None);
+                self.add(context, Kind::Consumer, name, *waited, attributes, None);
             }
             Observation::Failed { event_type, event_id, took, traceparent, reason, .. } => {
-                if let Some(place) = self.tracing.of_event(event_id, *traceparent) {
-                    self.apply(place, event_type, *took, Some((*reason).to_owned()));
+                if let Some(context) = self.tracing.of_event(event_id, *traceparent) {
+                    self.apply(context, event_type, *took, Some((*reason).to_owned()));
                 }
             }
             Observation::Sent { target, event_id, key, waited, traceparent } => {
-                if let Some(place) = self.tracing.of_message(event_id, *traceparent, key) {
-                    self.send(place, target, *waited, None);
+                if let Some(context) = self.tracing.of_message(event_id, *traceparent, key) {
+                    self.send(context, target, *waited, None);
                 }
             }
             Observation::NotSent { target, event_id, key, traceparent, reason } => {
-                if let Some(place) = self.tracing.of_message(event_id, *traceparent, key) {
-                    // That of the message itself is told when it is sent.
-                    let place = SpanPlace { span: rand::random(), ..place };
-                    self.send(place, target, Duration::ZERO, Some((*reason).to_owned()));
+                if let Some(context) = self.tracing.of_message(event_id, *traceparent, key) {
+                    // The message's own span ID is reserved for the successful attempt.
+                    let context = SpanPlace { span: rand::random(), ..context };
+                    self.send(context, target, Duration::ZERO, Some((*reason).to_owned()));
                 }
             }
             _ => {}
         }
     }
 
-    /// A try to apply an event, within its span.
-    fn apply(&self, of_event: SpanPlace, event_type: &str, took: Duration, error: Option<String>) {
-        let place = SpanPlace { span: rand::random(), parent: Some(of_event.span), ..of_event };
-        self.add(place, Kind::Client, format!("apply {event_type}"), took, Vec::new(), error);
+    /// Records one attempt as a child of the event's span.
+    fn apply(&self, parent: SpanPlace, event_type: &str, took: Duration, error: Option<String>) {
+        let context = SpanPlace { span: rand::random(), parent: Some(parent.span), ..parent };
+        self.add(context, Kind::Client, format!("apply {event_type}"), took, Vec::new(), error);
     }
 
-    fn send(&self, place: SpanPlace, target: &str, took: Duration, error: Option<String>) {
+    fn send(&self, context: SpanPlace, target: &str, took: Duration, error: Option<String>) {
         let attributes = vec![("messaging.operation.type", "send".to_owned())];
-        self.add(place, Kind::Producer, format!("send {target}"), took, attributes, error);
+        self.add(context, Kind::Producer, format!("send {target}"), took, attributes, error);
     }
 
     fn add(
         &self,
-        place: SpanPlace,
+        context: SpanPlace,
         kind: Kind,
         name: String,
         took: Duration,
         attributes: Vec<(&'static str, String)>,
         error: Option<String>,
     ) {
-        let span = Span { place, kind, name, took, end: SystemTime::now(), attributes, error };
-        // What has no room is left out: nothing waits for a collector.
+        let span = Span { context, kind, name, took, end: SystemTime::now(), attributes, error };
+        // Drop the span if the buffer is full: a slow collector must not delay events.
         _ = self.spans.try_send(span);
     }
 }
 
-struct Collector {
+struct Exporter {
     connections: Connections,
     config: config::Traces,
     resource: Value,
 }
 
-impl Collector {
-    async fn carry(self, mut spans: mpsc::Receiver<Span>) {
-        let (mut batch, mut is_troubled) = (Vec::new(), false);
+impl Exporter {
+    async fn run(self, mut spans: mpsc::Receiver<Span>) {
+        let (mut batch, mut is_failing) = (Vec::new(), false);
         while spans.recv_many(&mut batch, MAX_BATCH).await > 0 {
-            let gather = async {
+            let fill_batch = async {
                 while batch.len() < MAX_BATCH && spans.recv_many(&mut batch, MAX_BATCH).await > 0 {}
             };
-            _ = tokio::time::timeout(PAUSE, gather).await;
+            _ = tokio::time::timeout(LINGER, fill_batch).await;
             let sent = self.send(&batch).await;
             batch.clear();
-            // Changes are logged, not repetitions.
-            match (sent, is_troubled) {
+            // Log only the start and the end of an outage.
+            match (sent, is_failing) {
                 (Err(reason), false) => {
                     let endpoint = self.config.endpoint.origin().ascii_serialization();
-                    tracing::warn!(endpoint, reason, "traces cannot be sent, and are left out");
-                    is_troubled = true;
+                    tracing::warn!(endpoint, reason, "trace export failed; dropping spans");
+                    is_failing = true;
                 }
                 (Ok(()), true) => {
-                    tracing::info!("traces can be sent again");
-                    is_troubled = false;
+                    tracing::info!("trace export recovered");
+                    is_failing = false;
                 }
                 _ => {}
             }
@@ -176,8 +175,8 @@ impl Collector {
         let request = request.headers(self.config.headers.clone());
         let request = request.header(CONTENT_TYPE, "application/json").body(body.to_string());
         match request.send().await {
-            Ok(answer) if answer.status().is_success() => Ok(()),
-            Ok(answer) => Err(format!("it answered {}", answer.status())),
+            Ok(response) if response.status().is_success() => Ok(()),
+            Ok(response) => Err(format!("the collector returned {}", response.status())),
             Err(error) => Err(with_causes(&error.without_url())),
         }
     }
@@ -185,18 +184,18 @@ impl Collector {
 
 impl Span {
     fn json(&self) -> Value {
-        let Self { place, kind, name, took, end, error, .. } = self;
+        let Self { context, kind, name, took, end, error, .. } = self;
         let end = end.duration_since(UNIX_EPOCH).unwrap_or_default();
         let mut span = json!({
-            "traceId": format!("{:032x}", place.trace),
-            "spanId": format!("{:016x}", place.span),
+            "traceId": format!("{:032x}", context.trace),
+            "spanId": format!("{:016x}", context.span),
             "name": name,
             "kind": *kind as i32,
             "startTimeUnixNano": end.saturating_sub(*took).as_nanos().to_string(),
             "endTimeUnixNano": end.as_nanos().to_string(),
             "attributes": attributes(&self.attributes),
         });
-        if let Some(parent) = place.parent {
+        if let Some(parent) = context.parent {
             span["parentSpanId"] = format!("{parent:016x}").into();
         }
         if let Some(error) = error {

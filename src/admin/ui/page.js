@@ -1,37 +1,37 @@
-// The page works without this. Here it stays up to date: what is marked as live is fetched anew.
+// Optional enhancements: live refresh, "select all" and form validation.
 "use strict";
 
-const INTERVAL = 5000;
+const REFRESH_INTERVAL_MS = 5000;
 
 async function refresh() {
     const main = document.querySelector("main[data-live]");
     if (!main || document.hidden) return;
     let fresh = null;
     try {
-        const signal = AbortSignal.timeout(INTERVAL);
-        const answer = await fetch(location.href, { headers: { accept: "text/html" }, signal });
-        const page = new DOMParser().parseFromString(await answer.text(), "text/html");
+        const signal = AbortSignal.timeout(REFRESH_INTERVAL_MS);
+        const response = await fetch(location.href, { headers: { accept: "text/html" }, signal });
+        const page = new DOMParser().parseFromString(await response.text(), "text/html");
         fresh = page.querySelector("main[data-live]");
     } catch {
-        // Said below.
+        // A failed refresh shows the "outdated" banner below.
     }
-    // What somebody works with stays as it is.
-    const isUsed = main.matches(":has(:focus, button:hover)") || !getSelection().isCollapsed;
-    if (fresh && !isUsed) main.replaceChildren(...fresh.childNodes);
+    // Do not replace content that the user is interacting with.
+    const isInUse = main.matches(":has(:focus, button:hover)") || !getSelection().isCollapsed;
+    if (fresh && !isInUse) main.replaceChildren(...fresh.childNodes);
     document.getElementById("outdated").hidden = fresh !== null;
 }
 
-setInterval(refresh, INTERVAL);
+setInterval(refresh, REFRESH_INTERVAL_MS);
 document.addEventListener("visibilitychange", refresh);
 
-for (const all of document.querySelectorAll("[data-choose-all]")) {
+for (const all of document.querySelectorAll("[data-select-all]")) {
     all.hidden = false;
     all.addEventListener("change", () => {
-        for (const one of all.form.querySelectorAll("input[name=id]")) one.checked = all.checked;
+        for (const checkbox of all.form.querySelectorAll("input[name=id]")) checkbox.checked = all.checked;
     });
 }
 
-// What is no JSON is said where it was typed.
+// Report invalid JSON at the field, before the form is submitted.
 for (const payload of document.querySelectorAll("textarea[name=payload]")) {
     payload.addEventListener("input", () => payload.setCustomValidity(""));
     payload.form.addEventListener("submit", (event) => {
@@ -45,7 +45,7 @@ for (const payload of document.querySelectorAll("textarea[name=payload]")) {
     });
 }
 
-// To discard takes a reason, to try again does not.
+// Discarding requires a note; retrying does not.
 for (const button of document.querySelectorAll("button[formaction]")) {
     const note = button.form.querySelector("input[name=note]");
     for (const other of button.form.querySelectorAll("button")) {

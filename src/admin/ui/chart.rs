@@ -7,43 +7,45 @@ use crate::admin::history::MINUTES;
 const WIDTH: f64 = 240.0;
 const HEIGHT: f64 = 56.0;
 
-/// What came in as an area, what went out as a line, a point a minute; the newest at the right edge.
-pub fn chart(label: &str, coming_in: &[f64], going_out: &[f64]) -> Markup {
-    let highest = highest(coming_in).max(highest(going_out)).max(0.1);
-    let area = match points(coming_in, highest) {
+/// Plots `received` as an area and `settled` as a line, one point per minute, newest on the right.
+pub fn chart(label: &str, received: &[f64], settled: &[f64]) -> Markup {
+    let highest = highest(received).max(highest(settled)).max(0.1);
+    let area = match points(received, highest) {
         points if points.is_empty() => String::new(),
         points => {
-            let first = x(coming_in.len(), 0);
+            let first = x(received.len(), 0);
             format!("M{first:.1},{HEIGHT} L{} L{WIDTH},{HEIGHT} Z", points.join(" L"))
         }
     };
     html! {
-        svg.chart viewBox={ "0 0 " (WIDTH) " " (HEIGHT) } preserveAspectRatio="none" role="img" aria-label=(label) {
+        svg.chart viewBox={ "0 0 " (WIDTH) " " (HEIGHT) } preserveAspectRatio="none" role="img"
+            aria-label=(label) {
             @if !area.is_empty() { path.in d=(area) {} }
-            polyline.out points=(points(going_out, highest).join(" ")) vector-effect="non-scaling-stroke" {}
-            line.base x1="0" x2=(WIDTH) y1=(HEIGHT) y2=(HEIGHT) vector-effect="non-scaling-stroke" {}
+            polyline.out points=(points(settled, highest).join(" "))
+                vector-effect="non-scaling-stroke" {}
+            line.base x1="0" x2=(WIDTH) y1=(HEIGHT) y2=(HEIGHT) vector-effect="non-scaling-stroke"
+                {}
         }
     }
 }
 
-/// A bar that is filled up to `part` of its length, from 0 to 1.
-pub fn bar(part: f64) -> Markup {
-    let part = part.clamp(0.0, 1.0);
-    let class = match part {
+/// A bar filled to `fraction` of its length.
+pub fn bar(fraction: f64) -> Markup {
+    let fraction = fraction.clamp(0.0, 1.0);
+    let class = match fraction {
         0.75.. => "bar bad",
         0.25.. => "bar warn",
         _ => "bar",
     };
     html! {
         svg class=(class) viewBox="0 0 100 4" preserveAspectRatio="none" aria-hidden="true" {
-            rect.whole width="100" height="4" {}
-            rect.part width=(format!("{:.1}", part * 100.0)) height="4" {}
+            rect.track width="100" height="4" {}
+            rect.filled width=(format!("{:.1}", fraction * 100.0)) height="4" {}
         }
     }
 }
 
-/// The greatest of some rates; 0 if there is none.
-pub fn highest(rates: &[f64]) -> f64 {
+fn highest(rates: &[f64]) -> f64 {
     rates.iter().copied().fold(0.0, f64::max)
 }
 
@@ -63,7 +65,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_newest_is_at_the_right_edge_and_the_highest_within() {
+    fn points_are_right_aligned_and_fit_the_chart() {
         let drawn = points(&[0.0, 5.0], 5.0);
         assert_eq!(drawn, ["235.9,54.0", "240.0,4.0"]);
         assert!(x(MINUTES, 0).abs() < 1e-9);
