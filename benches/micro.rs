@@ -4,7 +4,7 @@ use std::hint::black_box;
 
 use criterion::{BatchSize, Criterion, Throughput, criterion_group, criterion_main};
 use hapax::cmq::signature::{SignatureMethod, Target, sign};
-use hapax::cmq::{MAX_BATCH_MESSAGES, Parameters, answer};
+use hapax::cmq::{MAX_BATCH_MESSAGES, Parameters, response};
 use hapax::emulator::queue::{Attributes, Queue};
 use hapax::event::{Digest, Envelope, json};
 
@@ -54,7 +54,7 @@ fn decoding(criterion: &mut Criterion) {
         let mut group = criterion.benchmark_group("decode a response of 16");
         group.throughput(Throughput::Elements(MAX_BATCH_MESSAGES as u64));
         group.bench_function(format!("{bytes} B each"), |bencher| {
-            bencher.iter(|| answer::received_list(black_box(text.as_bytes())).ok().unwrap());
+            bencher.iter(|| response::received_list(black_box(text.as_bytes())).ok().unwrap());
         });
     }
 }

@@ -2,8 +2,6 @@
 
 mod auth;
 mod history;
-#[path = "../ops/json.rs"]
-mod json;
 mod monitoring;
 mod openapi;
 mod params;
@@ -14,6 +12,5 @@ mod state;
 mod throttle;
 mod ui;
 
-pub use crate::telemetry::Metrics;
 pub use server::AdminServer;
 pub use state::{PAGE_CONNECTIONS, RuntimeHandles, Seen, Window};

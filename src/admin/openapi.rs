@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 use super::params::{Param, SchemaFn};
 use super::response::ErrorBody;
-use crate::admin::json::HeldExport;
+use crate::ops::json::HeldExport;
 
 pub const JSON: &str = "application/json";
 pub const TEXT: &str = "text/plain";

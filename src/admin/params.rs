@@ -2,7 +2,7 @@
 
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 
-use crate::admin::json::{CauseId, Id};
+use crate::ops::json::{CauseId, Id};
 
 pub type SchemaFn = fn(&mut SchemaGenerator) -> Schema;
 

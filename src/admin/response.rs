@@ -4,7 +4,7 @@ use actix_web::{HttpResponse, HttpResponseBuilder};
 use schemars::JsonSchema;
 use serde::Serialize;
 
-use crate::admin::json::to_value;
+use crate::ops::json::to_value;
 use crate::support::escape;
 
 #[derive(Serialize, JsonSchema)]

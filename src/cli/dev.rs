@@ -84,7 +84,8 @@ async fn serve(service: Service, config: Config, flag: &str) -> Result {
 /// payload because its fields are unknown.
 fn example(service: &Service, config: &Config) -> String {
     let first = config.appliers.first();
-    let payload = first.map_or(serde_json::json!({}), |applier| applier.example());
+    let payload =
+        first.map_or(serde_json::json!({}), |applier| applier.typed_example(&config.store_with(1)));
     let rust_type = || service.registry(config).ok()?.event_types().into_iter().next();
     let event_type = first.map(|applier| applier.event_type().to_owned()).or_else(rust_type);
     let event_type = event_type.unwrap_or_else(|| "TYPE".to_owned());

@@ -13,7 +13,7 @@ use crate::applier::DeclaredApplier;
 use crate::config::Config;
 use crate::event::hex;
 use crate::executor::short_digest;
-use crate::ops::{event_json, state, time, unsent};
+use crate::ops::{json, state, time, unsent};
 use crate::outbox::message_key;
 use crate::store::{
     self, AuditEntry, EventRecord, MAX_HELD, OutboxMessage, StoredClaim, find_held,
@@ -35,13 +35,12 @@ pub fn inspect(file: &Path, args: &InspectArgs) -> Result {
     let declared = db.config.target_names();
     let outbox = db.read(|tx, consumer| unsent(tx, consumer, id, &declared))?;
     if args.json {
-        let mut object = event_json(id, &record);
+        let mut object = json::to_value(json::Event::new(id, &record, &outbox));
         for (index, brief) in record.held.iter().enumerate() {
             if let Some(held) = db.read(|tx, consumer| find_held(tx, consumer, brief.id))? {
-                object["held"][index] = held.json();
+                object["held"][index] = json::to_value(json::HeldMessage::from(&held));
             }
         }
-        object["outbox"] = outbox.iter().map(OutboxMessage::json).collect();
         println!("{object}");
     } else {
         print(id, &record);

@@ -13,7 +13,7 @@ use super::failure::{Failure, Result};
 use super::output::{plural, printable, printable_lines};
 use super::prompt::confirm;
 use crate::event::hex;
-use crate::ops::time;
+use crate::ops::{json, time};
 use crate::outbox::LONGEST_LEASE;
 use crate::store::{
     Action, Operator, OutboxFilter, OutboxMessage, discard_outgoing, list_outgoing, outgoing,
@@ -181,7 +181,12 @@ fn list(db: &Database, ListArgs { filter, listing }: &ListArgs) -> Result {
             message.detail.clone(),
         ]
     };
-    if !listing.print(read, OutboxMessage::json, headings, row)? {
+    if !listing.print(
+        read,
+        |message| json::to_value(json::OutboxMessage::from(message)),
+        headings,
+        row,
+    )? {
         println!("no unsent messages found");
     }
     Ok(())
@@ -192,7 +197,7 @@ fn show(db: &Database, args: &ShowArgs) -> Result {
     let found = db.read(|tx, consumer| outgoing(tx, consumer, id))?;
     let Some((message, payload)) = found else { return Err(not_found(id)) };
     if args.json {
-        let mut object = message.json();
+        let mut object = json::to_value(json::OutboxMessage::from(&message));
         object["payload"] = serde_json::from_str(&payload).unwrap_or(Value::Null);
         println!("{object}");
         return Ok(());

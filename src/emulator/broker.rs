@@ -41,7 +41,7 @@ pub struct Label<'a> {
 }
 
 impl Filter {
-    fn passes(&self, label: Label<'_>) -> bool {
+    pub(super) fn passes(&self, label: Label<'_>) -> bool {
         match self {
             Self::Tags(tags) if tags.is_empty() => true,
             Self::Tags(tags) => tags.iter().any(|tag| label.tags.contains(&tag.as_str())),

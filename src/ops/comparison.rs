@@ -1,12 +1,8 @@
 //! Compares a held message with the applied event that has the same id.
 
-use serde_json::{Value, json};
-
 use super::difference::{Difference, differences};
 use super::operations::Operations;
-use super::record::{claim_json, time_utc};
 use crate::event::Event;
-use crate::executor::short_digest;
 use crate::store::{DbConnection, EventRecord, HeldMessage, StoredClaim, inspect};
 
 /// A held message, and the applied event with the same id if there is one.
@@ -41,32 +37,5 @@ impl Beside {
 
     pub fn claim(&self) -> Option<&StoredClaim> {
         self.record.as_ref()?.claim.as_ref()
-    }
-
-    pub fn json(&self) -> Value {
-        let incoming = match &self.event {
-            Ok(event) => json!({
-                "event_id": event.id,
-                "event_type": event.event_type,
-                "occurred_at": event.occurred_at.map(time_utc),
-                "digest": short_digest(&event.digest.0),
-                "payload": event.payload.as_str(),
-            }),
-            Err(reason) => json!({ "no_event": reason }),
-        };
-        let difference = |Difference { pointer, applied, incoming }: &Difference| {
-            json!({
-                "pointer": pointer,
-                "applied": applied,
-                "incoming": incoming,
-            })
-        };
-        let applied = self.claim().zip(self.message.event_id.as_deref());
-        json!({
-            "held": self.message.json(),
-            "incoming": incoming,
-            "applied": applied.map(|(claim, id)| claim_json(id, claim)),
-            "differences": self.differences.iter().map(difference).collect::<Vec<_>>(),
-        })
     }
 }

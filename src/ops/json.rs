@@ -7,9 +7,10 @@ use chrono::NaiveDateTime;
 use schemars::JsonSchema;
 use serde::Serialize;
 
+use super::comparison::Beside;
+use super::record::{state, time};
 use crate::event::{Digest, hex};
 use crate::executor::short_digest;
-use crate::ops::{Beside, state, time};
 use crate::outcome::HoldReason;
 use crate::store;
 

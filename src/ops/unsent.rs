@@ -1,10 +1,7 @@
 //! Finds an event's unsent outbox messages.
 
 use diesel::result::QueryResult;
-use serde_json::{Value, json};
 
-use super::record::{json_time, time};
-use crate::event::hex;
 use crate::outbox::message_key;
 use crate::store::{DbConnection, Hash, OutboxMessage, outgoing_by_key, unknown_targets};
 
@@ -30,22 +27,4 @@ pub fn unsent(
         found.extend(outgoing_by_key(tx, &keys)?);
     }
     Ok(found)
-}
-
-impl OutboxMessage {
-    /// The message's metadata, without the payload.
-    pub fn json(&self) -> Value {
-        json!({
-            "id": self.id,
-            "target": self.target,
-            "key": hex(&self.message_key),
-            "event_id": self.event_id,
-            "event_type": self.event_type,
-            "ordering_key": self.ordering_key,
-            "created_at": time(self.created_at),
-            "tries": self.tries,
-            "next_try": json_time(self.next_try),
-            "detail": self.detail,
-        })
-    }
 }

@@ -9,7 +9,7 @@ use tokio::task::JoinHandle;
 use super::database;
 use super::error::ServiceError;
 use crate::actors::{Actors, Parts, Received};
-use crate::admin::{AdminServer, Metrics, RuntimeHandles, Seen, Window};
+use crate::admin::{AdminServer, RuntimeHandles, Seen, Window};
 use crate::applier::Registry;
 use crate::cmq::{Client, CredentialProvider};
 use crate::config::{Admin, Config};
@@ -17,6 +17,7 @@ use crate::ops::Operations;
 use crate::outbox::Transport;
 use crate::store::Store;
 use crate::support::http::with_causes;
+use crate::telemetry::Metrics;
 use crate::telemetry::{Observer, Traces};
 
 /// How long the admin UI waits for a database connection.

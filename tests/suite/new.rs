@@ -69,7 +69,7 @@ fn nothing_is_overwritten() {
     let folder = tempfile::tempdir().unwrap();
     std::fs::create_dir(folder.path().join("points")).unwrap();
     for (name, reason) in
-        [("points", "points exists already"), ("../x", "is no name for a program")]
+        [("points", "points already exists"), ("../x", "is not a valid project name")]
     {
         let (code, _, errors) = run(hapax().args(["new", name]).current_dir(folder.path()));
         assert!(code == 2 && errors.contains(reason), "{errors}");

@@ -10,8 +10,8 @@ use super::format::utc_time;
 use super::layout::Section;
 use super::page::{Page, PageResult};
 use super::payload::{json_block, pretty};
-use crate::admin::json;
 use crate::executor::short_digest;
+use crate::ops::json;
 use crate::ops::{state, unsent};
 use crate::store::{
     AuditEntry, DbConnection, EventRecord, HeldBrief, MAX_HELD, OutboxMessage, inspect,

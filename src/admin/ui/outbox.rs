@@ -15,8 +15,8 @@ use super::overview::{Snapshot, TargetSummary};
 use super::page::{Page, PageResult};
 use super::payload::json_block;
 use super::texts::fill;
-use crate::admin::json;
 use crate::event::hex;
+use crate::ops::json;
 use crate::store::{
     DbConnection, OutboxFilter, OutboxMessage, list_outgoing, outgoing, unknown_targets,
 };

@@ -8,7 +8,7 @@ use crate::cli::args::ListingArgs;
 use crate::cli::database::Database;
 use crate::cli::failure::Result;
 use crate::cli::output::print_table;
-use crate::ops::time;
+use crate::ops::{json, time};
 use crate::outcome::HoldReason;
 use crate::store::{HeldCause, HeldMessage, held_causes, list_held};
 
@@ -30,7 +30,7 @@ pub struct CausesArgs {
 pub fn causes(db: &Database, args: &CausesArgs) -> Result {
     let found = db.read(held_causes)?;
     if args.json {
-        found.iter().for_each(|cause| println!("{}", cause.json()));
+        found.iter().for_each(|cause| println!("{}", json::to_value(json::HeldCause::from(cause))));
         return Ok(());
     }
     if found.is_empty() {
@@ -58,7 +58,12 @@ pub fn list(db: &Database, ListArgs { filter, listing }: &ListArgs) -> Result {
     let read = |limit| db.read(|tx, consumer| list_held(tx, consumer, &filter, limit));
     let headings =
         ["ID", "REASON", "QUEUE", "TYPE", "EVENT", "COPIES", "HELD SINCE", "NEXT ATTEMPT"];
-    if listing.print(read, HeldMessage::json, headings, row)? {
+    if listing.print(
+        read,
+        |message| json::to_value(json::HeldMessage::from(message)),
+        headings,
+        row,
+    )? {
         return Ok(());
     }
     match db.read(held_causes)?.iter().map(|cause| cause.messages).sum::<i64>() {
@@ -99,7 +104,7 @@ pub fn describe_next_attempt(message: &HeldMessage) -> String {
 
 pub fn export(db: &Database, args: &FilterArgs) -> Result {
     for_each_matching(db, args.filter(), |message| {
-        println!("{}", message.export());
+        println!("{}", json::to_value(json::HeldExport::from(&message)));
         Ok(())
     })
 }

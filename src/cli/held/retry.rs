@@ -66,7 +66,7 @@ pub fn retry(service: &Service, db: &Database, args: &RetryArgs) -> Result {
     if payload.is_none() {
         audit_retry(db, args)?;
     }
-    let mut still_held = 0;
+    let mut failed = 0;
     // Messages held after `now` are left to the running service.
     let (now, paused) = db.read(|tx, consumer| {
         let now = tx.database().now()?;
@@ -86,7 +86,7 @@ pub fn retry(service: &Service, db: &Database, args: &RetryArgs) -> Result {
         let message = HeldMessage { last_held_at: listed.last_held_at.min(now), ..found };
         if args.all && is_paused(&message) {
             println!("{}: skipped because its type is paused; retry it by id", message.id);
-            still_held += 1;
+            failed += 1;
             return Ok(());
         }
         if args.all && message.reason == HoldReason::InHand.as_str() {
@@ -95,12 +95,12 @@ pub fn retry(service: &Service, db: &Database, args: &RetryArgs) -> Result {
                  uncorrected",
                 message.id
             );
-            still_held += 1;
+            failed += 1;
             return Ok(());
         }
         let (is_settled, text) = retry_one(&ops, &message, args, payload.as_ref())?;
         println!("{}: {text}", message.id);
-        still_held += usize::from(!is_settled);
+        failed += usize::from(!is_settled);
         Ok(())
     };
     if args.all {
@@ -110,9 +110,9 @@ pub fn retry(service: &Service, db: &Database, args: &RetryArgs) -> Result {
     } else {
         selected.into_iter().try_for_each(&mut process)?;
     }
-    match still_held {
+    match failed {
         0 => Ok(()),
-        count => Err(Failure::runtime(format!("{} still held", plural(count, "message")))),
+        count => Err(Failure::runtime(format!("could not apply {}", plural(count, "message")))),
     }
 }
 

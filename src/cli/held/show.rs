@@ -7,7 +7,7 @@ use crate::cli::failure::Result;
 use crate::cli::output::{print_columns, print_table, printable, printable_lines};
 use crate::event::Event;
 use crate::executor::short_digest;
-use crate::ops::{Beside, Difference, time, time_utc};
+use crate::ops::{Beside, Difference, json, time, time_utc};
 use crate::outcome::HoldReason;
 use crate::service::Service;
 use crate::store::{HeldMessage, StoredClaim};
@@ -17,7 +17,7 @@ pub fn show(service: &Service, db: &Database, args: &ShowArgs) -> Result {
     let ops = db.operations(service)?;
     let comparison = db.read(|tx, _| Beside::look(tx, &ops, message))?;
     if args.json {
-        let mut object = comparison.json();
+        let mut object = json::to_value(json::Comparison::from(&comparison));
         if let Ok(event) = &comparison.event {
             let rule = db.config.retention.iter().find(|rule| rule.event_type == event.event_type);
             let event_time = rule.and_then(|rule| rule.event_time.time_of(event).ok());

@@ -122,7 +122,7 @@ const SETTINGS: &str = r#"
 /// Posts an operator action, retrying while the message is in flight.
 async fn post_action(running: &RunningService, path: &str, id: i64) {
     let url = format!("http://{}{path}", running.admin_address().unwrap());
-    let form = [("id", id.to_string()), ("note", "mended".to_owned())];
+    let form = [("id", id.to_string()), ("note", "recovered".to_owned())];
     let start = Instant::now();
     loop {
         let request = reqwest::Client::new().post(&url).form(&form);

@@ -94,10 +94,8 @@ fn readiness_names_the_failing_component_and_the_reason() {
         until_response(&running, "/readyz", |status, _| status == 200).await;
         running.board().disturb("router", InjectedFault::Panic);
         // The restart is too quick to observe reliably through /readyz.
-        until_response(&running, "/status", |_, text| {
-            text.contains("panicked: disturbed on purpose")
-        })
-        .await;
+        until_response(&running, "/status", |_, text| text.contains("panicked: injected fault"))
+            .await;
         until_response(&running, "/readyz", |status, _| status == 200).await;
         emulator.with_broker(|broker, _| broker.delete_queue("orders").unwrap());
         until_response(&running, "/readyz", |status, text| {
@@ -124,7 +122,7 @@ fn the_token_is_enforced_and_required_on_non_loopback_addresses() {
         running.drain().await;
         let open = text.replace("127.0.0.1:0", "0.0.0.0:0").replace("token = \"opensesame\"", "");
         let error = try_config(&open).unwrap_err();
-        assert!(error.contains("admin.token: it is needed"), "{error}");
+        assert!(error.contains("admin.token: required"), "{error}");
     });
 }
 
@@ -157,7 +155,7 @@ async fn the_service_is_not_ready_while_no_event_can_be_applied(kind: Kind) {
     let bodies: Vec<String> = (0..50).map(|n| points(&format!("evt-{n}"), 1, 1)).collect();
     send_all(&client(&emulator.endpoint()), "orders", &bodies).await;
     until_response(&running, "/readyz", |status, text| {
-        status == 503 && !text.contains("it does not answer")
+        status == 503 && !text.contains("status request timed out")
     })
     .await;
     release.send(()).unwrap();
@@ -214,9 +212,9 @@ async fn serve(database: &Database, endpoint: &str, keys: &str) -> (common::Proc
     let mut command = common::hapax();
     command.current_dir(database.folder.path()).arg("run");
     let service = common::Process::start(command);
-    service.until_says("serving the page").await;
+    service.until_says("serving the admin UI").await;
     let log = service.output();
-    let line = log.lines().find(|line| line.contains("serving the page")).unwrap();
+    let line = log.lines().find(|line| line.contains("serving the admin UI")).unwrap();
     let line: serde_json::Value = serde_json::from_str(line).unwrap();
     (service, format!("http://{}", line["address"].as_str().unwrap()))
 }

@@ -58,9 +58,9 @@ impl Fixture {
     }
 
     async fn get(&self, path: &str, accept: &str) -> String {
-        self.service.until_says("serving the page").await;
+        self.service.until_says("serving the admin UI").await;
         let log = self.service.output();
-        let line = log.lines().find(|line| line.contains("serving the page")).unwrap();
+        let line = log.lines().find(|line| line.contains("serving the admin UI")).unwrap();
         let line: Value = serde_json::from_str(line).unwrap();
         let url = format!("http://{}{path}", line["address"].as_str().unwrap());
         let response = reqwest::Client::new().get(url).header("Accept", accept).send().await;

@@ -47,20 +47,20 @@ fn links_lead_from_the_overview_to_a_held_message_and_its_event() {
         let id = database.number("SELECT id FROM held_message WHERE reason = 'conflict'");
         let browser = Browser::start("en-GB", 1200).await;
         browser.open(&address(&running)).await;
-        browser.until_text("One thing needs a look").await;
-        assert!(browser.text().await.contains("Held messages wait for a decision: 3."));
-        browser.click("See the causes").await;
-        browser.until_text("Same id, another payload").await;
-        browser.click("Same id, another payload").await;
-        browser.until_text("The first version stands").await;
+        browser.until_text("1 issue needs attention").await;
+        assert!(browser.text().await.contains("Held messages that need operator action: 3."));
+        browser.click("View causes").await;
+        browser.until_text("Same ID, different content").await;
+        browser.click("Same ID, different content").await;
+        browser.until_text("The first version stays applied").await;
         browser.click(&id.to_string()).await;
-        browser.until_text("Beside what was applied").await;
+        browser.until_text("Comparison with the applied event").await;
         let marked = browser
             .run("return [...document.querySelectorAll('mark')].map(m => m.textContent.trim())");
         assert_eq!(marked.await, serde_json::json!(["\"points\": 10", "\"points\": 99"]));
         browser.click("Event").await;
         browser.fill("id", "a\u{e007}").await;
-        browser.until_text("Held messages of it").await;
+        browser.until_text("Held messages for this event").await;
         running.drain().await;
     });
 }
@@ -72,7 +72,7 @@ fn an_operator_can_act_by_keyboard_and_actions_are_audited() {
         let browser = Browser::start("en", 1200).await;
         let id = database.number("SELECT id FROM held_message WHERE event_id = 'b'");
         browser.open(&format!("{}/held/{id}", address(&running))).await;
-        browser.until_text("Log in as an operator to decide.").await;
+        browser.until_text("Log in as an operator to make changes.").await;
         browser.open(&format!("{}/login", address(&running))).await;
         let (tab, enter) = ("\u{e004}", "\u{e007}");
         browser.press(&format!("Ann{tab}opensesame{enter}")).await;
@@ -87,7 +87,7 @@ fn an_operator_can_act_by_keyboard_and_actions_are_audited() {
         assert!(browser.text().await.contains("Ann"));
         browser.open(&address(&running)).await;
         browser.click("Pause").await;
-        browser.until_text("Paused; running services follow").await;
+        browser.until_text("Paused. This takes effect").await;
         let paused = "SELECT count(*) FROM hapax_paused WHERE paused_by = 'Ann'";
         assert_eq!(database.number(paused), 1);
         running.drain().await;
@@ -110,20 +110,20 @@ fn an_outbox_dead_letter_can_be_inspected_and_retried() {
         eventually("the target rejects the message", || database.number(refused) == 1).await;
         let browser = Browser::start("en", 1200).await;
         browser.open(&format!("{}/event?id=a", address(&running))).await;
-        browser.until_text("Not sent yet").await;
+        browser.until_text("Unsent outbox messages").await;
         browser.click("Message 1").await;
         browser.until_text("422").await;
         browser.click("Log in as an operator").await;
         browser.press("Ann\u{e004}opensesame\u{e007}").await;
-        browser.until_text("Give up").await;
+        browser.until_text("Discard").await;
         receiver.set_mood(Mood::Accepts);
-        browser.click("Send again").await;
-        browser.until_text("Due now").await;
+        browser.click("Retry").await;
+        browser.until_text("Retry scheduled").await;
         eventually("the message is sent", || receiver.balance(1) == 10).await;
         let left = "SELECT count(*) FROM outbox_message";
         eventually("the outbox is empty", || database.number(left) == 0).await;
         browser.open(&format!("{}/event?id=a", address(&running))).await;
-        browser.until_text("No message of it waits to be sent.").await;
+        browser.until_text("This event has no unsent outbox messages.").await;
         running.drain().await;
     });
 }
@@ -238,7 +238,7 @@ fn bodies_are_escaped_and_json_is_served_on_request() {
             page.contains("&lt;script&gt;alert(1)") && !page.contains("<script>alert"),
             "{page}"
         );
-        assert!(page.contains("This page is read-only"));
+        assert!(page.contains("The admin UI is read-only"));
         let json =
             Client::new().get(&url).header("Accept", "application/json").send().await.unwrap();
         let json: serde_json::Value = serde_json::from_str(&json.text().await.unwrap()).unwrap();

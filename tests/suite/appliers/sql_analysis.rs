@@ -87,7 +87,7 @@ async fn a_chinese_comment_is_accepted(kind: Kind) {
     project.database.execute("ALTER TABLE account ADD state INTEGER");
     let sql =
         "UPDATE account SET balance = balance + :p, -- 状态：1=已付\nstate = 1 WHERE id = :id";
-    assert_contains(&project.check(sql, "rows = 1").1, &["takes payloads like"]);
+    assert_contains(&project.check(sql, "rows = 1").1, &["reads payload fields"]);
 }
 
 async fn a_leading_comment_does_not_suppress_notes(kind: Kind) {
@@ -125,7 +125,7 @@ async fn an_unparsable_statement_runs_and_is_reported() {
     let project = Project::new(Kind::Sqlite).await;
     let sql = "INSERT INTO account VALUES (:account_id, :points) \
                ON CONFLICT (id) DO UPDATE SET balance = 1 ON CONFLICT DO NOTHING";
-    assert_contains(&project.check(sql, "").1, &["could not parse", "nothing is wrong"]);
+    assert_contains(&project.check(sql, "").1, &["could not parse", "no problems found"]);
     let (code, _, errors) = run(project.command(&applier(sql)).args(["try", &points("e", 1, 1)]));
     assert_eq!(code, 0, "{errors}");
 }
@@ -141,7 +141,7 @@ async fn check_and_run_warn_about_procedures_on_mysql() {
         project.database.batch(&format!("CREATE PROCEDURE {definition}"));
     }
     let (clean_code, output) = project.check("CALL harmless()", "");
-    assert!(output.contains("takes payloads like") && !output.contains("`harmless`"), "{output}");
+    assert!(output.contains("reads payload fields") && !output.contains("`harmless`"), "{output}");
 
     let (code, output) = project.check("CALL award(:points)", "");
     assert_eq!(code, clean_code, "{output}");

@@ -101,6 +101,6 @@ fn rows_of_an_upsert_cannot_be_counted_on_mysql() {
     let applier = "[[applier]]\nevent_type = \"v\"\nrows = 1\nsql = \"INSERT INTO t (id, n) VALUES (:id, :n) ON DUPLICATE KEY UPDATE n = n + VALUES(n)\"";
     let config = |more: &str| try_config(&config_text(&database, "http://127.0.0.1:1", more));
     let error = config(applier).unwrap_err();
-    assert!(error.contains("leave `rows` out"), "{error}");
+    assert!(error.contains("remove `rows`"), "{error}");
     config(&applier.replace("rows = 1\n", "")).unwrap();
 }

@@ -371,7 +371,7 @@ async fn payload_fields_cannot_override_event_metadata(kind: Kind) {
             .replace("rows = 1", "")
             .replace(":points", ":event_id");
     let error = try_config(&config_text(&database, "http://127.0.0.1:1", &redeclared)).unwrap_err();
-    assert!(error.contains("it is the event's own"), "{error}");
+    assert!(error.contains("is event metadata"), "{error}");
 }
 
 /// Comparing with NULL would silently drop the event, and adding NULL would erase the balance.

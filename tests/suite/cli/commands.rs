@@ -26,16 +26,16 @@ fn bad_arguments_exit_with_2_and_a_hint() {
     for (arguments, hint) in [
         (&["frobnicate"][..], "unrecognized subcommand"),
         (&[], "Usage"),
-        (&["run", "--config", "no-such-file.toml"], "no-such-file.toml: it cannot be read"),
-        (&["check", "--config", "no-such-file.toml"], "no-such-file.toml: it cannot be read"),
-        (&["emulator", "--queue", "1bad"], "is not a name"),
-        (&["emulator", "--queue", "q:colour=red"], "the keys are visibility_timeout"),
+        (&["run", "--config", "no-such-file.toml"], "no-such-file.toml: cannot read the file"),
+        (&["check", "--config", "no-such-file.toml"], "no-such-file.toml: cannot read the file"),
+        (&["emulator", "--queue", "1bad"], "invalid name"),
+        (&["emulator", "--queue", "q:colour=red"], "expected one of visibility_timeout"),
         (&["emulator", "--listen", "nowhere"], "invalid socket address"),
         (&["send", "x"], "--config"),
         (&["send", "--endpoint", "http://127.0.0.1:1", "x"], "--queue"),
         (
             &["send", "--endpoint", "ftp://x", "--queue", "q", "x"],
-            "its scheme must be http or https",
+            "the scheme must be http or https",
         ),
         (
             &["send", "--endpoint", "http://cmq.example", "--queue", "q", "x"],
@@ -60,7 +60,7 @@ async fn check_reports_each_problem(kind: Kind) {
     };
     let (code, output, errors) = check(&good).await;
     assert_eq!((code, errors.as_str()), (0, ""), "{output}");
-    assert!(output.contains("queue orders") && output.contains("nothing is wrong"), "{output}");
+    assert!(output.contains("queue orders") && output.contains("no problems found"), "{output}");
     let (code, _, errors) = check(&good.replace("\"orders\"", "\"missing\"")).await;
     assert!(code == 1 && errors.contains("queue[0].name: QueryQueueRoute was refused"), "{errors}");
     let (code, _, errors) = check(&good.replace(SECRET_KEY, "wrong")).await;
@@ -219,7 +219,7 @@ fn loopback_requests_bypass_the_http_proxy() {
 
 #[test]
 fn codes_are_explained_in_the_users_language() {
-    for (language, expected) in [("en_GB.UTF-8", "what to do: "), ("zh_CN.UTF-8", "处理方法：")]
+    for (language, expected) in [("en_GB.UTF-8", "What to do: "), ("zh_CN.UTF-8", "处理方法：")]
     {
         let (code, output, _) = run(hapax().args(["explain", "4440"]).env("LC_ALL", language));
         assert_eq!(code, 0);

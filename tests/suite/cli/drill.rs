@@ -47,13 +47,13 @@ fn user_events_are_drilled_with_the_configured_appliers() {
     };
     let (code, output, errors) = drill(POINTS_APPLIER);
     assert_eq!((code, errors.as_str()), (0, ""), "{output}");
-    assert_eq!(output, "whatever happens to them, these events are applied once: 2\n");
+    assert_eq!(output, "2 events applied exactly once in every drill\n");
     let nondeterministic = POINTS_APPLIER
         .replace("rows = 1", "")
         .replace(":points WHERE id = :account_id", "random() WHERE id = :account_id");
     let (code, output, errors) = drill(&nondeterministic);
     assert_eq!((code, errors.as_str()), (0, ""), "{output}");
-    assert!(output.starts_with("note: account.balance is another each time"), "{output}");
+    assert!(output.starts_with("note: account.balance differs between runs"), "{output}");
 }
 
 /// PgBouncer ignores the connection option that selects the drill's scratch schema.

@@ -143,7 +143,7 @@ fn try_and_drill_read_a_file_of_several_messages() {
     let events = [indented(&points("a", 1, 5)), points("b", 1, 3), points("a", 1, 5)];
     project.write("events", utf16(&format!("\u{feff}{}", events.join("\r\n")), u16::to_le_bytes));
     let (code, output, errors) = project.run("try events");
-    assert_eq!((code, output.matches("it would be applied").count()), (0, 2), "{errors}");
+    assert_eq!((code, output.matches("the event would be applied").count()), (0, 2), "{errors}");
     assert_eq!(output.matches("a duplicate of events: line 1").count(), 1, "{output}");
     assert_eq!(project.0.balance(1), 0);
 
@@ -151,7 +151,7 @@ fn try_and_drill_read_a_file_of_several_messages() {
                   INSERT INTO account VALUES (1, 0)";
     project.write("schema", utf16(schema, u16::to_be_bytes));
     let (code, output, errors) = project.run("drill --events events --schema schema");
-    assert!(code == 0 && output.contains("applied once: 2"), "{output}{errors}");
+    assert!(code == 0 && output.contains("2 events applied exactly once"), "{output}{errors}");
 
     let incomplete = points("b", 1, 5).replace("account_id", "other");
     project.write("events", format!("{}\n{incomplete}", points("a", 1, 5)));

@@ -87,7 +87,7 @@ async fn samples_are_applied(kind: Kind) {
         succeed(&database, &["migrate"]);
         succeed(&database, &["check"]);
         let tried = succeed(&database, &["try", &file]);
-        assert_eq!(tried.matches("it would be applied").count() as i64, *count, "{tried}");
+        assert_eq!(tried.matches("the event would be applied").count() as i64, *count, "{tried}");
         succeed(&database, &["send", "--file", &file]);
         let _service = Process::start(command(&database, &["run"]));
         eventually(name, || database.processed() == *count).await;

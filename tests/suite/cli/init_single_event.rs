@@ -34,10 +34,10 @@ fn init_writes_a_configuration_for_the_event_and_its_table() {
         assert!(written.contains(statement), "{written}");
         let (code, output, errors) = hapax(&["try", event]);
         assert_eq!(code, 0, "{errors}");
-        assert!(output.contains("it would be applied"), "{output}");
+        assert!(output.contains("the event would be applied"), "{output}");
         let (code, _, errors) = hapax(&["init", "--event", event]);
         assert_eq!(code, 2);
-        assert!(errors.contains("exists already"), "{errors}");
+        assert!(errors.contains("already exists"), "{errors}");
         std::fs::remove_file(folder.path().join("hapax.toml")).unwrap();
     }
     let secret = "postgres://u:hunter2@127.0.0.1:1/app";
@@ -77,6 +77,6 @@ fn init_proposes_a_working_table_for_unusual_payloads() {
         run(Command::new("sqlite3").arg(folder.path().join("app.db")).arg(&table));
         let (code, output, errors) = hapax(&["try", &event]);
         assert_eq!((code, errors.as_str()), (0, ""), "{payload}: {table}");
-        assert!(output.contains("it would be applied"), "{output}");
+        assert!(output.contains("the event would be applied"), "{output}");
     }
 }

@@ -38,9 +38,9 @@ fn check_explains_missing_tables_and_privileges() {
 
 fn assert_read_commands_work(file: &str) {
     for (arguments, expected) in [
-        (&["held", "list"][..], "no message is held"),
-        (&["held", "causes"], "no message is held"),
-        (&["outbox", "list"], "no message waits to be sent"),
+        (&["held", "list"][..], "no held messages"),
+        (&["held", "causes"], "no held messages"),
+        (&["outbox", "list"], "no unsent messages found"),
         (&["inspect", "evt-1"], "evt-1: not applied"),
         (&["pause"], "nothing is paused"),
     ] {

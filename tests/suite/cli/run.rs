@@ -28,9 +28,9 @@ fn a_configuration_error_names_the_file_and_key() {
         ),
         (
             good.replace("consumer =", "consumr ="),
-            "consumr: there is no such key; there are consumer, ",
+            "consumr: unknown key; valid keys are consumer, ",
         ),
-        (good.replace("secret_key", "#"), "credentials: give secret_id and secret_key"),
+        (good.replace("secret_key", "#"), "credentials: set one of: secret_id and secret_key"),
         (config_text(&database, "http://127.0.0.1:1", ""), "there is no applier"),
     ] {
         let file = write_config(&database, &text);
@@ -86,7 +86,7 @@ async fn a_wrong_password_fails_startup_immediately_on_mysql() {
         let mut command = hapax();
         command.args(["run", "--config", &write_config(&database, &text)]);
         let mut process = Process::start(command);
-        process.until_says("refuses this user or password").await;
+        process.until_says("authentication failed for").await;
         assert_eq!(process.ended().await, Some(1));
         assert!(!process.output().contains("hunter2"), "{}", process.output());
     }
@@ -269,8 +269,8 @@ fn the_visibility_timeout_is_inferred_from_messages() {
         let client = common::client(&emulator.endpoint());
         client.send_message("orders", &points("a", 1, 1), 0).await.unwrap();
         let process = Process::start(run_command(&file));
-        process.until_says("the queue's messages tell its visibility time-out").await;
-        process.until_says("the queue brings a message few times before it drops it").await;
+        process.until_says("detected the visibility timeout").await;
+        process.until_says("the visibility timeout allows few redeliveries").await;
         // The queue's timestamps have a resolution of one second.
         let is_reported = |seconds| process.output().contains(&format!("timeout\":\"{seconds}s\""));
         assert!((2_999..=3_001).any(is_reported), "{}", process.output());
@@ -318,7 +318,7 @@ fn suspending_the_process_does_not_restart_actors() {
         until_empty(&emulator, "orders").await;
         process.signal("-TERM");
         assert_eq!(process.ended().await, Some(0), "{}", process.output());
-        assert!(!process.output().contains("an actor ended"), "{}", process.output());
+        assert!(!process.output().contains("actor exited"), "{}", process.output());
         assert_eq!(database.balance(1), 2);
     });
 }
@@ -347,8 +347,8 @@ fn sighup_reloads_the_configuration_and_rejects_a_bad_one() {
         let admin = format!("{text}[admin]\nlisten = \"{}\"\n", taken.local_addr().unwrap());
         for (bad, reason) in [
             (text.replace("UPDATE", "UPDAET"), "UPDAET"),
-            (text.replace("test.db", "tst.db"), "database.url: what was applied"),
-            (text.replace("points-service", "another"), "consumer: what was applied"),
+            (text.replace("test.db", "tst.db"), "database.url: cannot be changed by a reload"),
+            (text.replace("points-service", "another"), "consumer: cannot be changed by a reload"),
             (text.replace(SECRET_KEY, "a-wrong-key"), "code 4100"),
             (text.replace("\"orders\"", "\"oders\""), "queue[0].name"),
             (admin, "Address already in use"),
@@ -419,7 +419,7 @@ fn systemd_receives_status_notifications() {
         };
         until("READY=1").await.unwrap();
         until("WATCHDOG=1").await.unwrap();
-        until("STATUS=events are applied").await.unwrap();
+        until("STATUS=applying events").await.unwrap();
         process.signal("-TERM");
         until("STOPPING=1").await.unwrap();
         assert_eq!(process.ended().await, Some(0));

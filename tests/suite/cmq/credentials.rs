@@ -112,7 +112,7 @@ fn wrong_credentials_are_reported_and_retried_with_backoff() {
             response = reqwest::get(&url).await.unwrap();
         }
         let text = String::from_utf8(response.bytes().await.unwrap().to_vec()).unwrap();
-        assert!(text.contains("4100") && text.contains("secret id is not known"), "{text}");
+        assert!(text.contains("4100") && text.contains("unknown secret id"), "{text}");
         eventually("the poll is retried", || emulator.requests() > 1).await;
         assert!(start.elapsed() > Duration::from_secs(4), "the retry must back off");
         running.drain().await;
@@ -133,7 +133,10 @@ fn unreadable_credentials_fail_startup() {
         ] {
             let started = TestService::new(config(&database, &emulator, source)).start().await;
             let error = started.err().unwrap().to_string();
-            assert!(error.starts_with("no CMQ credentials: ") && error.contains(hint), "{error}");
+            assert!(
+                error.starts_with("cannot load CMQ credentials: ") && error.contains(hint),
+                "{error}"
+            );
         }
     });
 }

@@ -24,7 +24,7 @@ async fn the_claim_keeps_the_time_of_the_first_copy(kind: Kind) {
     assert_eq!((fixture.database.balance(1), fixture.database.held().len()), (1, 0));
     let (_, output) = fixture.run(&["inspect", "evt-1"]);
     assert!(output.contains(&first.format("%FT%T").to_string()), "{output}");
-    assert!(output.contains("the first copy's"), "{output}");
+    assert!(output.contains("from the first copy"), "{output}");
 }
 
 const RETENTION: &str = r#"

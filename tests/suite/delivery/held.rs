@@ -159,16 +159,16 @@ async fn an_operator_can_list_retry_and_discard_held_messages(kind: Kind) {
     let (code, output) = cli.run(&["held", "list", "--reason", "boredom"]);
     assert!(code == 2 && output.contains("past_horizon"), "{output}");
     let (_, output) = cli.run(&["held", "list"]);
-    assert!(output.starts_with("ID") && output.contains("by a person"), "{output}");
+    assert!(output.starts_with("ID") && output.contains("needs operator action"), "{output}");
 
     let (code, output) = cli.run(&["held", "show", &conflict]);
     assert_eq!(code, 0, "{output}");
-    assert!(output.contains("≠ payload/points: 10 was applied, 99 came"), "{output}");
+    assert!(output.contains("≠ payload/points: applied 10, incoming 99"), "{output}");
     let shown = cli.json(&["held", "show", &conflict, "--json"]).remove(0);
     assert_eq!(shown["differences"][0]["pointer"], "/points");
     assert_eq!(shown["applied"]["payload"], r#"{"account_id":1,"points":10}"#);
     let (code, output) = cli.run(&["held", "show", &malformed]);
-    assert!(code == 0 && output.contains("the body is no event"), "{output}");
+    assert!(code == 0 && output.contains("the body is not a valid event"), "{output}");
     assert!(!output.contains('\u{1b}'), "control characters must be escaped");
     assert_eq!(cli.run(&["held", "show", "999"]).0, 1);
 
@@ -362,9 +362,9 @@ async fn an_event_can_be_reapplied_after_its_statement_is_fixed(kind: Kind) {
     let reapply = |event: &str, more: &[&str]| reapply_with_note("wrong sign", event, more);
     let payload = ["--payload", payload.to_str().unwrap()];
     let (code, _, errors) = reapply("a", &[]);
-    assert!(code == 1 && errors.contains("its payload was not kept"), "{errors}");
+    assert!(code == 1 && errors.contains("payload was not stored"), "{errors}");
     let (code, _, errors) = reapply("b", &payload);
-    assert!(code == 1 && errors.contains("it was not applied before"), "{errors}");
+    assert!(code == 1 && errors.contains("no record that the event was applied"), "{errors}");
     database.execute("UPDATE account SET id = 2");
     let (code, _, errors) = reapply("a", &payload);
     assert!(code == 1 && errors.contains("nothing was changed"), "{errors}");
@@ -376,13 +376,13 @@ async fn an_event_can_be_reapplied_after_its_statement_is_fixed(kind: Kind) {
     // Repeating the command with the same note has no effect, so it is safe after a lost response.
     // A different payload needs a different note.
     let (code, output, _) = reapply("a", &payload);
-    assert!(code == 0 && output.contains("was applied again before for this reason"), "{output}");
+    assert!(code == 0 && output.contains("was already reapplied with this note"), "{output}");
     std::fs::write(payload[1], r#"{"account_id":1,"points":1}"#).unwrap();
     let (code, _, errors) = reapply("a", &payload);
-    assert!(code == 1 && errors.contains("perhaps another event's"), "{errors}");
+    assert!(code == 1 && errors.contains("may belong to another event"), "{errors}");
     let differing = [payload[0], payload[1], "--differs"];
     let (code, _, errors) = reapply("a", &differing);
-    assert!(code == 1 && errors.contains("give another reason"), "{errors}");
+    assert!(code == 1 && errors.contains("use a different note"), "{errors}");
     std::fs::write(payload[1], points("a", 1, 1)).unwrap();
     let (code, _, errors) = reapply_with_note("bonus", "a", &payload);
     assert!(code == 2 && errors.contains("whole event"), "{errors}");

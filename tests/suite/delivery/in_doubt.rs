@@ -138,7 +138,7 @@ async fn not_applied_does_not_override_a_later_claim(kind: Kind) {
     fixture.deliver(&[copy(2)]).await;
     assert_eq!(fixture.database.balance(99), 5);
     let (code, output) = fixture.run(&["apply-again", "evt-1", "--yes", "--note", "none was paid"]);
-    assert!(code == 1 && output.contains("not known whether it took effect"), "{output}");
+    assert!(code == 1 && output.contains("the event is in doubt"), "{output}");
     let (code, output) = fixture.run(&["held", "retry", "--all", "--not-applied"]);
     assert!(code == 1 && output.contains("claimed since it was held"), "{output}");
     assert_eq!(fixture.database.balance(99), 5, "--not-applied must not override the later claim");

@@ -109,7 +109,7 @@ async fn a_concurrent_retry_does_not_cancel_a_pending_correction(kind: Kind) {
         || fixture.database.number("SELECT count(*) FROM held_message WHERE next_try IS NULL");
     assert_eq!(left(), 1);
     let (code, output) = fixture.run(&["held", "retry", "--all"]);
-    assert!(code == 1 && output.contains("left to whoever corrects it"), "{output}");
+    assert!(code == 1 && output.contains("skipped because a correction is pending"), "{output}");
     let all = |tx: &mut Tx| schedule_some(tx, "points-service", leased.cause, (0, 9), 9);
     store.transact_here(all).unwrap();
     assert_eq!(left(), 1);
@@ -159,7 +159,7 @@ async fn discard_reports_an_event_that_was_applied_meanwhile(kind: Kind) {
     let mut text = String::new();
     output.read_to_string(&mut text).unwrap();
     assert_eq!(discard.wait().unwrap().code(), Some(1), "{text}");
-    assert!(text.contains("applied or settled before"), "{text}");
+    assert!(text.contains("applied or discarded before"), "{text}");
 }
 
 async fn copies_of_a_discarded_event_are_duplicates(kind: Kind) {
@@ -248,8 +248,8 @@ async fn a_corrected_payload_replaces_the_original(kind: Kind) {
     // A different correction from the producer is compared with the applied payload.
     fixture.deliver(&[points("evt-1", 2, 7)]).await;
     let (_, output) = fixture.run(&["held", "show", &fixture.held("conflict")]);
-    assert!(output.contains("≠ payload/points: 5 was applied, 7 came"), "{output}");
-    assert!(!output.contains("account_id: 99"), "{output}");
+    assert!(output.contains("≠ payload/points: applied 5, incoming 7"), "{output}");
+    assert!(!output.contains("account_id: applied 99"), "{output}");
     // Reapplying requires the corrected payload, not the original.
     let again = ["apply-again", "evt-1", "--yes", "--note", "lost", "--payload", payload];
     std::fs::write(payload, r#"{"account_id": 99, "points": 5}"#).unwrap();
@@ -310,5 +310,5 @@ async fn a_queue_keeps_its_identity_when_its_name_at_the_endpoint_changes(kind: 
         "http://127.0.0.1:1"
     ));
     let (code, output) = fixture.run(&["check"]);
-    assert!(code == 2 && output.contains("two queues of this name"), "{output}");
+    assert!(code == 2 && output.contains("two queues have this name"), "{output}");
 }

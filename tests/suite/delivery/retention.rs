@@ -115,7 +115,7 @@ async fn purged_events_are_held_and_retained_events_are_duplicates(kind: Kind) {
     let details = fixture.database.texts(
         "SELECT detail AS value FROM held_message WHERE reason = 'past_horizon' ORDER BY id",
     );
-    assert!(details[0].starts_with("older than the de-duplication horizon"), "{details:?}");
+    assert!(details[0].starts_with("older than the deduplication horizon"), "{details:?}");
 
     let file = fixture.database.folder.path().join("hapax.toml");
     std::fs::write(&file, fixture.text(RETENTION)).unwrap();
@@ -251,7 +251,7 @@ async fn the_event_time_source_can_change_until_it_is_used(kind: Kind) {
     fixture.deliver(&[event("evt-1", hours_ago(1))]).await;
     assert!(!start(&wrong).await);
     let output = check(&wrong);
-    assert!(output.contains("give it event_time = occurred_at again"), "{output}");
+    assert!(output.contains("restore event_time = occurred_at"), "{output}");
 }
 
 async fn too_short_or_incomplete_retention_settings_are_refused(kind: Kind) {

@@ -156,7 +156,7 @@ fn an_endpoint_outage_is_logged_once_and_polling_recovers() {
         let mut command = hapax();
         command.args(["run", "--config"]).arg(&file);
         let process = Process::start(command);
-        process.until_says("does not answer as it should").await;
+        process.until_says("queue requests are failing").await;
         let output = process.output();
         let admin = output.split("\"address\":\"").nth(1).unwrap().split('"').next().unwrap();
         let url = format!("http://{admin}/metrics");
@@ -171,7 +171,7 @@ fn an_endpoint_outage_is_logged_once_and_polling_recovers() {
             assert!(start.elapsed() < common::DEADLINE);
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
-        assert_eq!(process.output().matches("does not answer as it should").count(), 1);
+        assert_eq!(process.output().matches("queue requests are failing").count(), 1);
         let emulator = Emulator::start(hapax::emulator::EmulatorOptions {
             listen: address,
             credentials: None,
@@ -181,7 +181,7 @@ fn an_endpoint_outage_is_logged_once_and_polling_recovers() {
         .unwrap();
         send_all(&client(&emulator.endpoint()), "orders", &[points("evt", 1, 5)]).await;
         until_empty(&emulator, "orders").await;
-        process.until_says("the queue answers again").await;
+        process.until_says("queue available again").await;
         assert_eq!(database.balance(1), 5);
     });
 }

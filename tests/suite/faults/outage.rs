@@ -43,15 +43,15 @@ fn an_outage_causes_no_memory_growth_actor_restart_or_loss() {
             peak = peak.max(process.resident_kib());
             tokio::time::sleep(Duration::from_millis(500)).await;
         }
-        process.until_says("the database cannot be used").await;
+        process.until_says("database unavailable").await;
         server.start();
         let sent = send(100).await;
         until_settled(&emulator, "orders", &database).await;
         println!("memory before {before} KiB, at most {peak} KiB during {OUTAGE:?}");
         assert!(peak < before + MAX_GROWTH_KIB, "{before} KiB grew to {peak} KiB");
         let output = process.output();
-        assert!(output.contains("the database can be used again"), "{output}");
-        assert!(!output.contains("an actor ended"), "{output}");
+        assert!(output.contains("database available again"), "{output}");
+        assert!(!output.contains("actor exited"), "{output}");
         process.signal("-TERM");
         assert_eq!(process.ended().await, Some(0));
         let total = database.number("SELECT sum(balance) FROM account");
@@ -90,7 +90,7 @@ async fn events_are_applied_once_across_restarts(kind: Kind) {
     }
     until_settled(&emulator, "orders", &database).await;
     let output = process.output();
-    assert!(!output.contains("an actor ended"), "{output}");
+    assert!(!output.contains("actor exited"), "{output}");
     process.signal("-TERM");
     assert_eq!(process.ended().await, Some(0), "the process must survive the restarts");
     let total = database.number("SELECT sum(balance) FROM account");

@@ -101,12 +101,12 @@ fn an_actor_that_stops_is_restarted() {
 
 #[test]
 fn an_actor_that_fails_is_restarted() {
-    every_actor_survives(InjectedFault::Fail, "failed: disturbed on purpose");
+    every_actor_survives(InjectedFault::Fail, "failed: injected fault");
 }
 
 #[test]
 fn an_actor_that_panics_is_restarted() {
-    every_actor_survives(InjectedFault::Panic, "panicked: disturbed on purpose");
+    every_actor_survives(InjectedFault::Panic, "panicked: injected fault");
 }
 
 #[test]
@@ -259,7 +259,7 @@ fn an_applier_that_hangs_on_sqlite_ends_the_service() {
         let running = service.start().await.unwrap();
         send_all(&client(&emulator.endpoint()), "orders", &[points("evt-1", 1, 1)]).await;
         let error = running.ended().await.unwrap_err().to_string();
-        assert!(error.contains("connections to the database do not come back"), "{error}");
+        assert!(error.contains("database connections are hung"), "{error}");
     });
 }
 
@@ -281,9 +281,11 @@ fn the_supervisor_stops_at_the_restart_limit() {
         let given_up = tokio::time::timeout(Duration::from_secs(10), fixture.supervisor.given_up());
         let reason = given_up.await.unwrap();
         assert!(
-            reason.starts_with("actors ended 3 times within 900s, at last router: panicked"),
+            reason.starts_with(
+                "actors exceeded the restart limit of 2 within 900s; last exit: router: panicked"
+            ),
             "{reason}"
         );
-        assert!(reason.contains("disturbed on purpose"), "{reason}");
+        assert!(reason.contains("injected fault"), "{reason}");
     });
 }

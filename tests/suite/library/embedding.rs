@@ -97,7 +97,7 @@ fn a_service_reports_health_issues_and_stops_on_drop() {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
         running.drain().await;
-        assert_eq!(running.troubles().await["service"], "it was ended");
+        assert_eq!(running.troubles().await["service"], "the service has stopped");
     });
 }
 
@@ -139,7 +139,7 @@ fn sqlite_migrations_preserve_referencing_rows() {
         start(REBUILD).await.unwrap();
         assert_eq!(database.number("SELECT count(*) FROM booking"), 1);
         let error = start(ORPHANS).await.unwrap_err();
-        assert!(error.contains("rows that refer to others which are gone"), "{error}");
+        assert!(error.contains("rows that violate a foreign key"), "{error}");
         assert_eq!(
             database.number("SELECT count(*) FROM customer"),
             1,

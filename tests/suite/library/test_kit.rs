@@ -111,7 +111,7 @@ async fn a_correct_applier_passes(kind: Kind) {
     }
     let notes = home.exactly_once(|| service(stamp), &schema(kind), events());
     assert!(
-        notes.iter().any(|note| note.starts_with("entry.note is another each time")),
+        notes.iter().any(|note| note.starts_with("entry.note differs between runs")),
         "{notes:?}"
     );
 }
@@ -136,14 +136,14 @@ async fn each_faulty_applier_is_detected(kind: Kind) {
     assert_reports(
         || Service::new().applier("points.awarded", StatefulApplier(AtomicI64::new(0))),
         &[
-            "applied after they were rolled back twice",
+            "applied after two rollbacks",
             "table account\n  - id 1, balance 16\n",
-            "keeps something between events",
+            "keeps state between events",
         ],
     );
     assert_reports(
         || Service::new().applier("points.awarded", LossyBatchApplier),
-        &["all in one transaction", "- id 1, balance 15\n  + id 1, balance 10\n", "`apply_batch`"],
+        &["in a single batch", "- id 1, balance 15\n  + id 1, balance 10\n", "`apply_batch`"],
     );
     assert_reports(
         || {
@@ -152,7 +152,7 @@ async fn each_faulty_applier_is_detected(kind: Kind) {
                 Ok(())
             })
         },
-        &["\"evt-1\" succeeded though its tables were gone", "swallows the database's errors"],
+        &["\"evt-1\" succeeded although its tables were missing", "ignores database errors"],
     );
     assert_reports(
         || {
@@ -186,10 +186,7 @@ async fn each_faulty_applier_is_detected(kind: Kind) {
             })
         };
         let report = report(&home, kind, outside);
-        assert!(
-            report.starts_with("\"evt-1\" was rolled back, and has changed something"),
-            "{report}"
-        );
+        assert!(report.starts_with("\"evt-1\" left changes behind after a rollback"), "{report}");
         assert!(report.contains("+ id (new), points 10") && report.contains("outside"), "{report}");
     }
 }

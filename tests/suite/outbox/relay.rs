@@ -340,27 +340,30 @@ async fn a_rejected_message_becomes_a_dead_letter(kind: Kind) {
     assert_eq!((code, output.lines().count()), (0, 3), "{output}");
     assert!(output.contains("422") && output.contains("no, thank you"), "{output}");
     let (_, output, _) = hapax(&["inspect", "evt-1"]);
-    assert!(output.contains("to payments") && output.contains("next try by a person"), "{output}");
+    assert!(output.contains("to payments") && output.contains("needs operator action"), "{output}");
     receiver.set_mood(Mood::Accepts);
     let ids = database.texts("SELECT id AS value FROM outbox_message ORDER BY id");
     let (code, output, error) = hapax(&["outbox", "retry", &ids[0]]);
     assert_eq!(
         (code, output.as_str()),
-        (0, "1 message can be sent now, by a running service\n"),
+        (0, "1 message scheduled for retry by the running service\n"),
         "{error}"
     );
     eventually("the message is sent", || unsent(&database) == 1).await;
     let (_, output, _) = hapax(&["inspect", "evt-1"]);
     assert!(
-        output.contains("message to ledger (key ") && output.contains("): none waits"),
+        output.contains("message to ledger (key ") && output.contains("): not in the outbox"),
         "{output}"
     );
     for (command, yes) in [("retry", &[][..]), ("discard", &["--yes"]), ("show", &[])] {
         let (code, _, error) = hapax(&[&["outbox", command][..], &[&ids[0]], yes].concat());
-        assert!(code == 1 && error.contains("it was sent, or given up"), "{command}: {error}");
+        assert!(
+            code == 1 && error.contains("may have been sent or discarded"),
+            "{command}: {error}"
+        );
     }
     let (_, output, _) = hapax(&["outbox", "discard", "--all", "--yes", "--note", "told by phone"]);
-    assert_eq!(output, "gave 1 message up\n");
+    assert_eq!(output, "discarded 1 message\n");
     let reported = |id: &str| hapax(&["inspect", id]).1.contains("(payments) unsent");
     assert!(reported("evt-1") || reported("evt-2"));
     receiver.set_mood(Mood::Refuses(410));
@@ -418,7 +421,7 @@ fn a_paused_target_with_large_messages_does_not_block_others() {
         eventually("the other target has its messages", || database.number(ledger_rows) == 0).await;
         let (code, output, errors) = hapax(&["outbox", "discard", "--all", "--yes"]);
         let discarded: i64 = output.split(' ').nth(1).unwrap().parse().unwrap();
-        let left = format!("{} of them may be on their way", 40 - discarded);
+        let left = format!("may be in flight ({} skipped)", 40 - discarded);
         assert_eq!(
             (code == 1, errors.contains(&left)),
             (discarded < 40, discarded < 40),

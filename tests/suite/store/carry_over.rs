@@ -75,7 +75,7 @@ async fn claims_of_an_older_version_are_carried_over(kind: Kind) {
     let text = config_text(&database, &emulator.endpoint(), POINTS_APPLIER);
     std::fs::write(&file, &text).unwrap();
     let (code, output, errors) = run(hapax().args(["migrate", "--config"]).arg(&file));
-    assert!(code == 0 && output.contains("carried 20 claims over"), "{output}{errors}");
+    assert!(code == 0 && output.contains("migrated 20 claims"), "{output}{errors}");
     let in_users_history = database.number("SELECT count(*) FROM __diesel_schema_migrations");
     assert_eq!(in_users_history, 0, "hapax must use its own migration history");
     let refused = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| {

@@ -348,7 +348,7 @@ fn unsafe_mysql_settings_cause_warnings() {
     assert_eq!(found(&database.store()), Vec::<String>::new());
     database.execute("CREATE TABLE log (n INT) ENGINE = MyISAM");
     let warning = found(&database.store()).remove(0);
-    assert!(warning.starts_with("the table log has the engine MyISAM"), "{warning}");
+    assert!(warning.starts_with("the table log uses the MyISAM engine"), "{warning}");
     database.store().run_alone(migrate).unwrap().unwrap();
     let name = database.url.rsplit_once('/').unwrap().1;
     let user = format!("worker_{name}");

@@ -4,7 +4,6 @@ use maud::{Markup, html};
 use schemars::JsonSchema;
 use serde::Serialize;
 
-use crate::admin::json;
 use crate::admin::ui::components::{
     PAGE_SIZE, block_implicit_submit, bulk_buttons, cause_list, event_link, held_next_attempt,
     needs_attention, read_only_notice, reason_texts, select_all, select_message, tag, truncate,
@@ -14,6 +13,7 @@ use crate::admin::ui::format::number;
 use crate::admin::ui::layout::Section;
 use crate::admin::ui::page::{Page, PageResult};
 use crate::admin::ui::texts::fill;
+use crate::ops::json;
 use crate::outcome::{HoldReason, NextTry};
 use crate::store::{
     DbConnection, HeldBrief, HeldCause, HeldFilter, brief_held, held_causes, newest_of_cause,

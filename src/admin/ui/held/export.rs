@@ -3,8 +3,8 @@
 use actix_web::{HttpResponse, web};
 use futures_util::stream::try_unfold;
 
-use crate::admin::json::{HeldExport, to_value};
 use crate::admin::ui::context::{PageContext, PageError};
+use crate::ops::json::{HeldExport, to_value};
 use crate::store::{HeldFilter, list_held};
 use crate::support::escape;
 

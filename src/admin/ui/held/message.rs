@@ -2,7 +2,6 @@
 
 use maud::{Markup, html};
 
-use crate::admin::json;
 use crate::admin::ui::components::{
     decision_list, event_link, held_next_attempt, note_field, read_only_notice, reason_texts, tag,
     truncate,
@@ -14,6 +13,7 @@ use crate::admin::ui::page::{Page, PageResult};
 use crate::admin::ui::payload::{json_block, message_body, pretty};
 use crate::admin::ui::texts::{Texts, fill};
 use crate::executor::short_digest;
+use crate::ops::json;
 use crate::ops::{Beside, MAX_DIFFERENCES, time, time_utc};
 use crate::outcome::HoldReason;
 use crate::store::{DbConnection, HeldMessage, StoredClaim, find_held};
