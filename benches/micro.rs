@@ -67,7 +67,7 @@ fn events(criterion: &mut Criterion) {
             bencher.iter(|| envelope.read(black_box(&body)).ok().unwrap());
         });
         let json = json::parse(&body).ok().unwrap();
-        let payload = json.member("payload").unwrap();
+        let payload = json.field("payload").unwrap();
         criterion.bench_function(&format!("digest/{bytes} B"), |bencher| {
             bencher.iter(|| Digest::of("points.awarded", black_box(payload)).ok().unwrap());
         });

@@ -16,25 +16,21 @@ pub enum Verdict {
     /// The failure was traced to this event's own statements. A retry may succeed.
     Failed,
     /// The transaction was rolled back, possibly because of another event. A retry may succeed.
-    // RENAME Later Transient
-    Later,
+    Transient,
     /// Rolled back because of a lock conflict with another transaction.
     Contended,
     /// The attempt failed, and the claim may have been committed without the event's effect.
-    // RENAME Doubtful InDoubt
-    Doubtful,
+    InDoubt,
     /// The connection closed during the transaction, which may have committed.
-    // RENAME Lost ConnectionLost
-    Lost,
+    ConnectionLost,
     /// Rolled back or never started, because the database is unavailable.
-    // RENAME Down Unavailable
-    Down,
+    Unavailable,
 }
 
 impl Verdict {
     /// Whether the database failed the whole transaction, regardless of the events in it.
     pub(crate) fn is_database_error(self) -> bool {
-        matches!(self, Self::Down | Self::Lost | Self::Contended)
+        matches!(self, Self::Unavailable | Self::ConnectionLost | Self::Contended)
     }
 }
 

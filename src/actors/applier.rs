@@ -7,7 +7,7 @@ use actix::prelude::*;
 
 use super::delivery::Delivery;
 use super::messages::{Apply, Completion};
-use crate::executor::{BatchExecutor, Candidate, Held, Reasoned, apply_batch};
+use crate::executor::{BatchExecutor, Candidate, EventOutcome, HeldSource, apply_batch};
 use crate::outcome::{HoldReason, Verdict};
 use crate::scheduler::{Input, Message, Source};
 use crate::telemetry::{Observation, Observer};
@@ -61,22 +61,22 @@ fn candidate<'a>(message: &'a Message<Delivery>, body: &'a [u8]) -> Option<Candi
         queue: &delivery.queue.name,
         message_id: &delivery.message.msg_id,
         body,
-        held: delivery.held.as_deref().map(|message| Held {
+        held: delivery.held.as_deref().map(|message| HeldSource {
             message,
             was_not_applied: false,
             correction: None,
         }),
-        is_doubtful: message.is_in_doubt,
-        again: None,
+        is_in_doubt: message.is_in_doubt,
+        reapply: None,
     })
 }
 
 /// Saves the error detail and in-doubt state, which are needed if the message is held later.
 fn record_outcome(
-    (mut message, (verdict, detail)): (Message<Delivery>, Reasoned),
+    (mut message, (verdict, detail)): (Message<Delivery>, EventOutcome),
 ) -> (Message<Delivery>, Verdict) {
     message.is_in_doubt = match verdict {
-        Verdict::Doubtful => true,
+        Verdict::InDoubt => true,
         // The event's statements ran, which proves that it had no earlier claim.
         Verdict::Failed | Verdict::Held(HoldReason::Rejected) => false,
         _ => message.is_in_doubt,
@@ -89,12 +89,12 @@ fn observe(
     executor: &BatchExecutor,
     observer: &Observer,
     messages: &[Message<Delivery>],
-    verdicts: &[Reasoned],
+    verdicts: &[EventOutcome],
     took: Duration,
 ) {
     let event_type = executor.event_type.as_str();
     let is_settled =
-        |(verdict, _): &&Reasoned| matches!(verdict, Verdict::Applied | Verdict::Duplicate);
+        |(verdict, _): &&EventOutcome| matches!(verdict, Verdict::Applied | Verdict::Duplicate);
     let events = verdicts.iter().filter(is_settled).count();
     if events > 0 {
         observer(&Observation::Committed { event_type, events, took });

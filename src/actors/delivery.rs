@@ -10,7 +10,7 @@ use tokio::time::Instant;
 use super::sync::lock;
 use crate::cmq;
 use crate::config::Queue;
-use crate::event::{Content, Element, Event, Part};
+use crate::event::{Content, DecodedEvent, Element, Part};
 use crate::outcome::HoldReason;
 use crate::scheduler::{EventType, Message, Source};
 use crate::store::HeldMessage;
@@ -23,7 +23,7 @@ pub struct Delivery {
     /// Has no receipt handle if it came from `held_message`.
     pub message: Arc<cmq::Message>,
     /// The decoded event, or the decoding error.
-    pub event: Result<Arc<Event>, String>,
+    pub event: Result<Arc<DecodedEvent>, String>,
     /// Whether to delete the message without applying it: an ignored type, or an empty split array.
     pub is_ignored: bool,
     split: Option<Arc<SplitElement>>,

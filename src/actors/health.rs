@@ -64,9 +64,9 @@ impl Health {
     }
 
     pub fn log_changes(&mut self, status: &Status) {
-        let hung_count = status.types.iter().map(|state| state.frozen).sum();
+        let hung_count = status.types.iter().map(|state| state.hung).sum();
         if hung_count > std::mem::replace(&mut self.logged_hung_count, hung_count) {
-            let event_types = self.types_where(status, |state| state.frozen > 0);
+            let event_types = self.types_where(status, |state| state.hung > 0);
             tracing::error!(
                 ?event_types,
                 "a transaction is hung: its events are held, and it occupies a connection until \
@@ -110,7 +110,8 @@ impl Health {
             Unready::DatabaseUnresponsive => (Database, "the database is not responding".into()),
             Unready::ConnectionsHung => (Database, CONNECTIONS_HUNG.into()),
             Unready::Stalled => {
-                let types = self.types_where(status, |state| state.is_closed || state.waiting > 0);
+                let types =
+                    self.types_where(status, |state| state.is_suspended || state.waiting > 0);
                 let types = types.join(", ");
                 (Events, format!("no progress on {types}; run `hapax held causes` to see why"))
             }

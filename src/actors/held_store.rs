@@ -16,8 +16,8 @@ use crate::executor::claim_in_doubt;
 use crate::outcome::{HoldReason, NextTry};
 use crate::scheduler::{EventType, HeldSummary, HoldError, Input, Message, SCAN_TIMEOUT, Source};
 use crate::store::{
-    DbConnection, Due, ErrorClass, Frame, HeldCause, HeldMessage, NewHeldMessage, Renewal, Store,
-    TransactionError, look, park, renew, take,
+    DbConnection, ErrorClass, HeldCause, HeldMessage, HeldScan, HeldUpdate, NewHeldMessage, Store,
+    TransactionError, TxContext, hold_messages, lease_due_held, scan_held, update_held,
 };
 use crate::support::backoff::{Backoff, Jitter};
 use crate::telemetry::{Observation, Observer};
@@ -106,22 +106,22 @@ impl HeldStore {
         // transaction would break that order and could deadlock.
         if !held.is_empty() {
             self.store.transact_here(|tx| {
-                let now = tx.database().now()?;
+                let now = tx.backend().now()?;
                 self.write_in_doubt_claims(tx, held.iter().copied(), now)?;
                 let renewals = held.iter().filter_map(|(message, reason)| {
                     Some(self.renewal(message, message.body.held.as_deref()?, *reason, now))
                 });
-                renew(tx, &self.consumer, &renewals.collect::<Vec<_>>())
+                update_held(tx, &self.consumer, &renewals.collect::<Vec<_>>())
             })?;
         }
         if new.is_empty() {
             return Ok(());
         }
         self.store.transact_here(|tx| {
-            let now = tx.database().now()?;
+            let now = tx.backend().now()?;
             self.write_in_doubt_claims(tx, new.iter().copied(), now)?;
             let rows = new.iter().map(|(message, reason)| self.row(message, *reason, now));
-            park(tx, &self.consumer, rows.collect())
+            hold_messages(tx, &self.consumer, rows.collect())
         })
     }
 
@@ -183,14 +183,14 @@ impl HeldStore {
         row: &'a HeldMessage,
         reason: HoldReason,
         now: NaiveDateTime,
-    ) -> Renewal<'a> {
+    ) -> HeldUpdate<'a> {
         let failing_since = row.failing_since.or(message.has_failed.then_some(now));
         let event = message.body.event.as_ref().ok();
         let stored_reason = stored_reason(message.is_in_doubt, reason);
         let was_unclear = row.reason == HoldReason::Unclear.as_str();
         let is_in_doubt =
             reason == HoldReason::Unclear || stored_reason == HoldReason::Unclear && !was_unclear;
-        Renewal {
+        HeldUpdate {
             message: row,
             event: event.map(|event| (event.id.as_str(), event.event_type.as_str())),
             reason: stored_reason,
@@ -230,8 +230,8 @@ impl HeldStore {
         let (now, rows) = self.store.transact_here(|tx| {
             let count = i64::try_from(count).unwrap_or(i64::MAX);
             let lease = TimeDelta::from_std(lease).unwrap_or_default();
-            let rows = take(tx, &self.consumer, name, &self.queue_names(), count, lease)?;
-            Ok((tx.database().now()?, rows))
+            let rows = lease_due_held(tx, &self.consumer, name, &self.queue_names(), count, lease)?;
+            Ok((tx.backend().now()?, rows))
         })?;
         let received_at = Instant::now();
         // Use the earlier clock, so that one clock jumping ahead cannot exhaust all retries.
@@ -260,22 +260,22 @@ impl HeldStore {
         Ok(rows.into_iter().filter_map(message).collect())
     }
 
-    fn query_due(&self, is_probe: bool) -> Result<Due, TransactionError> {
-        let mut frame = Frame::new(SCAN_TIMEOUT);
+    fn query_due(&self, is_probe: bool) -> Result<HeldScan, TransactionError> {
+        let mut frame = TxContext::new(SCAN_TIMEOUT);
         if is_probe {
             frame.claims.push(crate::store::EventKey::new("", "a look"));
             frame.number = rand::random();
         }
-        self.store.transact_with(frame, |tx: &mut DbConnection, _: &mut Frame| {
+        self.store.transact_with(frame, |tx: &mut DbConnection, _: &mut TxContext| {
             if is_probe {
                 let write = "UPDATE hapax_tables SET version = version";
                 diesel::RunQueryDsl::execute(diesel::sql_query(write), tx)?;
             }
-            look(tx, &self.consumer, &self.queue_names(), &self.event_types)
+            scan_held(tx, &self.consumer, &self.queue_names(), &self.event_types)
         })
     }
 
-    fn summarize(&self, due: &Due) -> HeldSummary {
+    fn summarize(&self, due: &HeldScan) -> HeldSummary {
         let is_held = |name: &str| {
             let has_type = |cause: &HeldCause| cause.event_type.as_deref() == Some(name);
             due.causes.iter().any(|cause| has_type(cause) && cause.goes_on())
@@ -297,7 +297,9 @@ impl HeldStore {
 /// A lost connection does not count as an outage, because an oversized message can cause it.
 fn hold_error(error: &TransactionError) -> HoldError {
     match error {
-        TransactionError::Database(error) if error.class != ErrorClass::Down => HoldError::Refused,
+        TransactionError::Database(error) if error.class != ErrorClass::Unavailable => {
+            HoldError::Refused
+        }
         _ => HoldError::Unavailable,
     }
 }
@@ -307,7 +309,7 @@ fn hold_error(error: &TransactionError) -> HoldError {
 fn empty_unless_outage<T: Default>(error: &TransactionError) -> Option<T> {
     match error {
         TransactionError::Database(error)
-            if !matches!(error.class, ErrorClass::Down | ErrorClass::Lost) =>
+            if !matches!(error.class, ErrorClass::Unavailable | ErrorClass::ConnectionLost) =>
         {
             Some(T::default())
         }

@@ -49,16 +49,14 @@ impl Completion {
 pub struct GetStatus;
 
 impl actix::Message for GetStatus {
-    type Result = View;
+    type Result = RouterStatus;
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-// RENAME View RouterStatus
-pub struct View {
+pub struct RouterStatus {
     pub status: Status,
     /// Descriptions by component name. Empty when the service is ready.
-    // RENAME troubles health_issues
-    pub troubles: BTreeMap<String, String>,
+    pub health_issues: BTreeMap<String, String>,
     /// Whether no message is in memory, requested or being deleted.
     pub is_empty: bool,
 }

@@ -29,8 +29,8 @@ mod sync;
 mod unsettled;
 mod wiring;
 
-pub use messages::View;
+pub use messages::RouterStatus;
 pub use purger::{Purge, Purged};
 pub use supervisor::{ActorState, ActorStatus, InjectedFault, SupervisorHandle};
-pub use unsettled::Received;
-pub use wiring::{Actors, Parts, RELAY_CONNECTIONS, StatusHandle};
+pub use unsettled::UnsettledMessages;
+pub use wiring::{ActorDependencies, Actors, RELAY_CONNECTIONS, StatusHandle};

@@ -11,7 +11,8 @@ use tokio::time::Instant;
 use crate::config::{Config, Retention};
 use crate::store::{
     DbConnection, Decision, HeldFilter, Operator, Store, TransactionError, advance_horizon,
-    bring_back_held, bring_back_outgoing, decide, delete_claims, forget_payloads, list_held, lock,
+    delete_claims, list_held, lock_held, purge_payloads, reset_far_future_held,
+    reset_far_future_outgoing, resolve_held,
 };
 use crate::telemetry::{Observation, Observer};
 
@@ -100,8 +101,8 @@ impl Purge {
     async fn reschedule(self: &Arc<Self>) -> Result<(), TransactionError> {
         let (purge, limit) = (self.clone(), self.max_backoff);
         let reschedule = move |tx: &mut DbConnection| {
-            let held = bring_back_held(tx, &purge.consumer, limit)?;
-            Ok(held + bring_back_outgoing(tx, &purge.consumer, &purge.targets, limit)?)
+            let held = reset_far_future_held(tx, &purge.consumer, limit)?;
+            Ok(held + reset_far_future_outgoing(tx, &purge.consumer, &purge.targets, limit)?)
         };
         let messages = self.store.transact(reschedule).await?;
         if messages > 0 {
@@ -120,9 +121,9 @@ impl Purge {
             return Ok(());
         }
         // Use the earlier clock, so that one clock jumping ahead cannot purge everything.
-        let now = self.store.transact(|tx| tx.database().now()).await?.min(Utc::now().naive_utc());
+        let now = self.store.transact(|tx| tx.backend().now()).await?.min(Utc::now().naive_utc());
         if let Some(keep_for) = self.keep_payloads {
-            self.repeat(move |tx| forget_payloads(tx, now - keep_for, MAX_BATCH_CLAIMS)).await?;
+            self.repeat(move |tx| purge_payloads(tx, now - keep_for, MAX_BATCH_CLAIMS)).await?;
         }
         let Some(keep_for) = self.keep_held else { return Ok(()) };
         let consumer = self.consumer.clone();
@@ -131,15 +132,15 @@ impl Purge {
             // Keep in-doubt rows: without them, their claims would suggest the events were applied.
             let filter = HeldFilter {
                 held_before: Some(now - keep_for),
-                but_unclear: true,
+                exclude_in_doubt: true,
                 ..HeldFilter::default()
             };
             let operator = Operator { name: "hapax", note: "older than held.forget_after" };
             let old = list_held(tx, &consumer, &filter, 1)?;
             for message in &old {
                 // A concurrent attempt may have just left the message in doubt.
-                if lock(tx, &[message])?.reason(message) == Some(&message.reason) {
-                    decide(tx, &consumer, message, operator, Decision::Forgotten)?;
+                if lock_held(tx, &[message])?.reason(message) == Some(&message.reason) {
+                    resolve_held(tx, &consumer, message, operator, Decision::Purged)?;
                 }
             }
             Ok(old.len())

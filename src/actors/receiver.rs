@@ -9,7 +9,7 @@ use tokio::time::Instant;
 
 use super::delivery::Delivery;
 use super::messages::{Completion, Poll};
-use super::unsettled::Received;
+use super::unsettled::UnsettledMessages;
 use crate::cmq::{self, Client, CmqError, MAX_BATCH_MESSAGES};
 use crate::config::Queue;
 use crate::event::Envelope;
@@ -92,7 +92,7 @@ pub struct Receiver {
     has_responded: bool,
     /// Maximum messages per poll. Reduced when responses time out or are too large.
     poll_limit: usize,
-    received: Received,
+    received: UnsettledMessages,
 }
 
 impl Receiver {
@@ -103,7 +103,7 @@ impl Receiver {
         decoder: Arc<Decoder>,
         router: Recipient<Completion>,
         observer: Observer,
-        received: Received,
+        received: UnsettledMessages,
     ) -> Self {
         // The number of events in a message is not known before the first response.
         let poll_limit = if queue.envelope.splits() { 1 } else { MAX_BATCH_MESSAGES };

@@ -8,9 +8,9 @@ use actix::prelude::*;
 use super::delivery::Delivery;
 use super::health::{CONNECTIONS_HUNG, Health};
 use super::held_store::HeldStore;
-use super::messages::{Apply, Completion, Delete, GetStatus, Poll, View};
+use super::messages::{Apply, Completion, Delete, GetStatus, Poll, RouterStatus};
 use super::supervisor::{SupervisorHandle, fail};
-use super::unsettled::Received;
+use super::unsettled::UnsettledMessages;
 use crate::scheduler::{Command, Scheduler};
 use crate::telemetry::Observation;
 
@@ -27,7 +27,7 @@ pub struct Router {
     workers: Workers,
     /// Set for SQLite, where only a process restart recovers from a hung connection.
     escalate_to: Option<SupervisorHandle>,
-    received: Received,
+    received: UnsettledMessages,
     health: Health,
 }
 
@@ -36,7 +36,7 @@ impl Router {
         scheduler: Scheduler<Delivery>,
         workers: Workers,
         escalate_to: Option<SupervisorHandle>,
-        received: Received,
+        received: UnsettledMessages,
     ) -> Self {
         let queues = workers.held_store.queues.iter().map(|queue| queue.name.clone()).collect();
         let health = Health::new(queues, workers.held_store.event_types.clone());
@@ -121,6 +121,10 @@ impl Handler<GetStatus> for Router {
     fn handle(&mut self, _: GetStatus, _: &mut Self::Context) -> Self::Result {
         let status = self.scheduler.status(Instant::now());
         let troubles = self.health.issues(&status);
-        MessageResult(View { status, troubles, is_empty: self.scheduler.is_empty() })
+        MessageResult(RouterStatus {
+            status,
+            health_issues: troubles,
+            is_empty: self.scheduler.is_empty(),
+        })
     }
 }

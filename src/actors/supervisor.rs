@@ -151,8 +151,7 @@ impl SupervisorHandle {
     }
 
     /// Waits for [`Self::escalate`] and returns its reason.
-    // RENAME given_up escalated
-    pub async fn given_up(&self) -> String {
+    pub async fn escalated(&self) -> String {
         let mut escalation = self.escalation.subscribe();
         let reason =
             escalation.wait_for(Option::is_some).await.expect("this handle owns the sender");
@@ -165,8 +164,7 @@ impl SupervisorHandle {
     }
 
     /// Injects a fault into the named actor at its next heartbeat.
-    // RENAME disturb inject_fault
-    pub fn disturb(&self, name: &str, fault: InjectedFault) {
+    pub fn inject_fault(&self, name: &str, fault: InjectedFault) {
         assert!(self.statuses().iter().any(|status| status.name == name), "no actor {name}");
         *lock(&self.fault) = Some((name.to_owned(), fault));
     }

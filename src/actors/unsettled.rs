@@ -14,10 +14,9 @@ type ByQueue = HashMap<String, HashMap<String, Arc<Message>>>;
 
 /// Bounded by the scheduler's memory budget. Cheap to clone.
 #[derive(Clone, Default)]
-// RENAME Received UnsettledMessages
-pub struct Received(Arc<Mutex<ByQueue>>);
+pub struct UnsettledMessages(Arc<Mutex<ByQueue>>);
 
-impl Received {
+impl UnsettledMessages {
     /// Adds messages. A redelivery replaces the original, whose receipt handle is now invalid.
     pub fn receive(&self, queue: &str, messages: Vec<Message>) -> Vec<Arc<Message>> {
         let mut unsettled = lock(&self.0);

@@ -8,19 +8,19 @@ use actix::{Addr, AsyncContext};
 use super::acker::Acker;
 use super::applier::Applier;
 use super::held_store::{HeldStore, LastSummary};
-use super::messages::{Completion, GetStatus, View};
+use super::messages::{Completion, GetStatus, RouterStatus};
 use super::purger::{Purge, Purger};
 use super::receiver::{DEFAULT_VISIBILITY, Decoder, OnEmpty, Receiver};
 use super::relay::{Committed, Finish, OutboxTable, Relay};
 use super::router::{Router, Workers};
 use super::supervisor::{ActorGroup, Supervisor, SupervisorHandle};
 use super::sync::lock;
-use super::unsettled::Received;
+use super::unsettled::UnsettledMessages;
 use crate::applier::Registry;
 use crate::cmq::Client;
 use crate::config::{Config, Queue};
 use crate::executor::{BatchExecutor, executors};
-use crate::outbox::{OutboxWriter, Rooms, Transport};
+use crate::outbox::{OutboxWriter, TargetBudgets, Transport};
 use crate::scheduler::{Input, Scheduler, Settings};
 use crate::store::Store;
 use crate::telemetry::Observer;
@@ -33,27 +33,25 @@ pub const RELAY_CONNECTIONS: u32 = 2;
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Everything needed to start or restart the actors.
-// RENAME Parts ActorDependencies
-pub struct Parts {
+pub struct ActorDependencies {
     pub config: Config,
     pub registry: Registry,
     /// One per queue, in configuration order.
     pub clients: Vec<Client>,
     /// One per outbox target, in configuration order.
-    // RENAME carriers transports
-    pub carriers: Vec<Arc<Transport>>,
+    pub transports: Vec<Arc<Transport>>,
     pub observer: Observer,
     /// Counts messages without events.
     pub on_empty: OnEmpty,
     /// Messages carried over from before a reload.
-    pub received: Received,
+    pub received: UnsettledMessages,
 }
 
 /// The running actors.
 pub struct Actors {
     supervisor_handle: SupervisorHandle,
     handles: Arc<Mutex<ActorHandles>>,
-    received: Received,
+    received: UnsettledMessages,
     supervisor_task: tokio::task::JoinHandle<()>,
 }
 
@@ -69,7 +67,7 @@ struct ActorHandles {
 impl Actors {
     /// Starts the actors on a new thread and supervises them from the current actix system. Polling
     /// starts immediately.
-    pub fn start(deps: Parts) -> Self {
+    pub fn start(deps: ActorDependencies) -> Self {
         let handles = Arc::new(Mutex::new(ActorHandles::default()));
         let supervision = deps.config.supervision;
         let shared = handles.clone();
@@ -88,13 +86,11 @@ impl Actors {
         Self { supervisor_handle, handles, received, supervisor_task }
     }
 
-    // RENAME board supervisor
-    pub fn board(&self) -> SupervisorHandle {
+    pub fn supervisor(&self) -> SupervisorHandle {
         self.supervisor_handle.clone()
     }
 
-    // RENAME eye status_handle
-    pub fn eye(&self) -> StatusHandle {
+    pub fn status_handle(&self) -> StatusHandle {
         StatusHandle(self.handles.clone())
     }
 
@@ -110,8 +106,9 @@ impl Actors {
                 router.do_send(Completion::ok(Input::Drain { until }));
             }
         }
-        let handle = self.eye();
-        while handle.look().await.is_none_or(|status| !status.is_empty) && Instant::now() < end {
+        let handle = self.status_handle();
+        while handle.snapshot().await.is_none_or(|status| !status.is_empty) && Instant::now() < end
+        {
             tokio::time::sleep(DRAIN_CHECK_INTERVAL).await;
         }
         self.finish_sending(end.max(Instant::now() + RESPONSE_TIMEOUT)).await;
@@ -140,8 +137,7 @@ pub struct StatusHandle(Arc<Mutex<ActorHandles>>);
 
 impl StatusHandle {
     /// Returns `None` if the Router is restarting or does not respond in time.
-    // RENAME look snapshot
-    pub async fn look(&self) -> Option<View> {
+    pub async fn snapshot(&self) -> Option<RouterStatus> {
         let router = lock(&self.0).router.clone()?;
         let response = tokio::time::timeout(RESPONSE_TIMEOUT, router.send(GetStatus)).await;
         response.ok()?.ok()
@@ -156,12 +152,12 @@ impl StatusHandle {
 
 /// Starts one group of actors, with new connections.
 fn start_actors(
-    deps: &Parts,
+    deps: &ActorDependencies,
     store: &Store,
     last_summary: LastSummary,
     group: &ActorGroup,
 ) -> (Addr<Router>, Option<Addr<Relay>>) {
-    let Parts { config, registry, clients, observer, received, .. } = deps;
+    let ActorDependencies { config, registry, clients, observer, received, .. } = deps;
     let event_types = registry.event_types();
     let queues: Vec<Arc<Queue>> = config.queues_for(registry).into_iter().map(Arc::new).collect();
     let indexes = event_types.iter().cloned().enumerate().map(|(index, name)| (name, index));
@@ -244,8 +240,11 @@ fn start_actors(
 }
 
 /// Returns `None` if no outbox target is configured.
-fn start_relay(deps: &Parts, group: &ActorGroup) -> Option<(Addr<Relay>, Rooms)> {
-    let Parts { config, carriers, observer, .. } = deps;
+fn start_relay(
+    deps: &ActorDependencies,
+    group: &ActorGroup,
+) -> Option<(Addr<Relay>, TargetBudgets)> {
+    let ActorDependencies { config, transports: carriers, observer, .. } = deps;
     if carriers.is_empty() {
         return None;
     }
@@ -254,9 +253,9 @@ fn start_relay(deps: &Parts, group: &ActorGroup) -> Option<(Addr<Relay>, Rooms)>
         store: config.store_with(RELAY_CONNECTIONS),
         targets: config.targets.clone(),
         tracing: config.traces.as_ref().map(|traces| traces.tracing(&config.consumer)),
-        taken: Mutex::default(),
+        cursors: Mutex::default(),
     };
-    let budgets = Rooms::new(&config.targets);
+    let budgets = TargetBudgets::new(&config.targets);
     let relay = Relay::new(
         Arc::new(table),
         carriers.clone(),
@@ -272,7 +271,7 @@ fn start_relay(deps: &Parts, group: &ActorGroup) -> Option<(Addr<Relay>, Rooms)>
 /// batch, and below about 100 events the transaction overhead dominates.
 const MESSAGES_PER_TYPE: usize = 200;
 
-fn settings(deps: &Parts, store: &Store) -> Settings {
+fn settings(deps: &ActorDependencies, store: &Store) -> Settings {
     let appliers = deps.registry.iter().enumerate();
     let unbatched_types = appliers.filter(|(_, (_, applier))| applier.may_commit());
     Settings {

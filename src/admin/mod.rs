@@ -13,4 +13,4 @@ mod throttle;
 mod ui;
 
 pub use server::AdminServer;
-pub use state::{PAGE_CONNECTIONS, RuntimeHandles, Seen, Window};
+pub use state::{ADMIN_CONNECTIONS, RuntimeHandles, ServiceInfo, StateHandle};

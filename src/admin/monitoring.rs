@@ -58,13 +58,13 @@ pub async fn metrics(request: HttpRequest, state: Data<AppState>) -> HttpRespons
         return text(HttpResponse::ServiceUnavailable(), "the service is still starting\n");
     };
     metrics.set_health_issues(&service.health_issues().await);
-    if let Some(router) = runtime.eye.look().await {
+    if let Some(router) = runtime.router.snapshot().await {
         metrics.set_scheduler(&state.info.queues, &runtime.event_types, &router.status);
     }
-    for actor in runtime.board.statuses() {
+    for actor in runtime.supervisor.statuses() {
         metrics.set_actor(&actor.name, actor.restarts, actor.state == ActorState::Running);
     }
-    metrics.set_pool(runtime.eye.connections());
+    metrics.set_pool(runtime.router.connections());
     let openmetrics = "application/openmetrics-text; version=1.0.0; charset=utf-8";
     HttpResponse::Ok().content_type(openmetrics).body(metrics.render())
 }
@@ -131,10 +131,10 @@ pub async fn status(request: HttpRequest, state: Data<AppState>) -> HttpResponse
 }
 
 async fn running_status(queues: &[String], runtime: &RuntimeHandles) -> RunningStatus {
-    let (connections, idle) = runtime.eye.connections();
-    let scheduler = runtime.eye.look().await.map(|router| router.status);
+    let (connections, idle) = runtime.router.connections();
+    let scheduler = runtime.router.snapshot().await.map(|router| router.status);
     let queues = queues.iter().cloned().zip(scheduler.iter().flat_map(|status| &status.queues));
-    let actors = runtime.board.statuses().into_iter().map(|actor| Actor {
+    let actors = runtime.supervisor.statuses().into_iter().map(|actor| Actor {
         name: actor.name,
         state: actor.state,
         restarts: actor.restarts,
@@ -142,11 +142,11 @@ async fn running_status(queues: &[String], runtime: &RuntimeHandles) -> RunningS
     });
     RunningStatus {
         actors: actors.collect(),
-        messages_in_memory: scheduler.as_ref().map(|status| status.memory),
+        messages_in_memory: scheduler.as_ref().map(|status| status.in_memory),
         queues: queues.map(|(queue, &in_flight)| QueueStatus { queue, in_flight }).collect(),
         closed_event_types: scheduler.map(|status| {
             let types = runtime.event_types.iter().zip(status.types);
-            types.filter(|(_, status)| status.is_closed).map(|(name, _)| name.clone()).collect()
+            types.filter(|(_, status)| status.is_suspended).map(|(name, _)| name.clone()).collect()
         }),
         pool: PoolStatus { connections, idle },
     }

@@ -7,7 +7,7 @@ use actix_web::{App, HttpServer, web};
 
 use super::history::SAMPLE_INTERVAL;
 use super::routes;
-use super::state::{AppState, Seen, Window};
+use super::state::{AppState, ServiceInfo, StateHandle};
 use crate::config::Admin;
 
 /// Further clients wait until a connection closes.
@@ -21,7 +21,7 @@ pub struct AdminServer {
 
 impl AdminServer {
     /// Binds `admin.listen` and serves in the background on the current actix system.
-    pub fn start(config: &Admin, info: Seen, service: Window) -> std::io::Result<Self> {
+    pub fn start(config: &Admin, info: ServiceInfo, service: StateHandle) -> std::io::Result<Self> {
         let listener = TcpListener::bind(config.listen)?;
         let address = listener.local_addr()?;
         let state = web::Data::new(AppState::new(config, info, service, routes::form_paths()));

@@ -13,21 +13,17 @@ use crate::store::{DbConnection, Store, TransactionError};
 use crate::telemetry::Metrics;
 
 /// Database connections used by the admin server: one for reads and one for operator actions.
-// RENAME PAGE_CONNECTIONS ADMIN_CONNECTIONS
-pub const PAGE_CONNECTIONS: u32 = 2;
+pub const ADMIN_CONNECTIONS: u32 = 2;
 const STATEMENT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Handles to the running service.
 pub struct RuntimeHandles {
-    // RENAME board supervisor
-    pub board: SupervisorHandle,
-    // RENAME eye router
-    pub eye: StatusHandle,
+    pub supervisor: SupervisorHandle,
+    pub router: StatusHandle,
     /// The event types that have an applier, in the Router's order.
     pub event_types: Vec<String>,
     /// A separate pool, so that page loads never take a connection from the appliers.
-    // RENAME reading read_store
-    pub reading: Store,
+    pub read_store: Store,
     /// Runs operator actions on a connection of its own.
     pub ops: Arc<Operations>,
 }
@@ -39,7 +35,7 @@ impl RuntimeHandles {
         query: impl FnOnce(&mut DbConnection, &str) -> diesel::QueryResult<T> + Send + 'static,
     ) -> Result<T, TransactionError> {
         let consumer = self.ops.consumer.clone();
-        self.reading.read(STATEMENT_TIMEOUT, move |tx| query(tx, &consumer)).await
+        self.read_store.read(STATEMENT_TIMEOUT, move |tx| query(tx, &consumer)).await
     }
 }
 
@@ -60,11 +56,11 @@ impl ServiceState {
             Self::Running(runtime) => runtime,
             Self::Starting { component, reason } => return [(component, reason)].into(),
         };
-        let mut issues = match runtime.eye.look().await {
-            Some(router) => router.troubles,
+        let mut issues = match runtime.router.snapshot().await {
+            Some(router) => router.health_issues,
             None => [("router".to_owned(), "status request timed out".to_owned())].into(),
         };
-        for actor in runtime.board.statuses() {
+        for actor in runtime.supervisor.statuses() {
             if let (ActorState::BackingOff, Some(exit_reason)) = (actor.state, actor.last_ending) {
                 issues.insert(actor.name, exit_reason);
             }
@@ -75,10 +71,9 @@ impl ServiceState {
 
 /// Publishes the service's state to the admin server. Clones share the state.
 #[derive(Clone)]
-// RENAME Window StateHandle
-pub struct Window(Arc<RwLock<ServiceState>>);
+pub struct StateHandle(Arc<RwLock<ServiceState>>);
 
-impl Window {
+impl StateHandle {
     pub fn new() -> Self {
         let state =
             ServiceState::Starting { component: "service".into(), reason: "starting".into() };
@@ -86,18 +81,15 @@ impl Window {
     }
 
     /// Records that startup is waiting for `component`.
-    // RENAME waits_for set_waiting
-    pub fn waits_for(&self, component: &str, reason: &str) {
+    pub fn set_waiting(&self, component: &str, reason: &str) {
         self.set(ServiceState::Starting { component: component.into(), reason: reason.into() });
     }
 
-    // RENAME show set_running
-    pub fn show(&self, runtime: RuntimeHandles) {
+    pub fn set_running(&self, runtime: RuntimeHandles) {
         self.set(ServiceState::Running(Arc::new(runtime)));
     }
 
-    // RENAME troubles health_issues
-    pub async fn troubles(&self) -> BTreeMap<String, String> {
+    pub async fn health_issues(&self) -> BTreeMap<String, String> {
         self.get().health_issues().await
     }
 
@@ -111,8 +103,7 @@ impl Window {
 }
 
 /// The names and metrics that are available before the service has started.
-// RENAME Seen ServiceInfo
-pub struct Seen {
+pub struct ServiceInfo {
     pub metrics: Arc<Metrics>,
     pub consumer: String,
     /// The database URL without its password.
@@ -121,7 +112,7 @@ pub struct Seen {
     pub targets: Vec<String>,
 }
 
-impl Seen {
+impl ServiceInfo {
     pub fn new(config: &Config, metrics: Arc<Metrics>) -> Self {
         let queues = config.queues.iter().map(|queue| queue.name.clone()).collect();
         let (consumer, database) = (config.consumer.clone(), config.database.url.to_string());
@@ -130,9 +121,9 @@ impl Seen {
 }
 
 pub(super) struct AppState {
-    pub info: Seen,
+    pub info: ServiceInfo,
     pub auth: Authenticator,
-    pub service: Window,
+    pub service: StateHandle,
     /// Paths that accept a POST. A login never redirects to one of them.
     pub form_paths: Vec<&'static str>,
     /// Indexed like `info.queues`.
@@ -140,7 +131,12 @@ pub(super) struct AppState {
 }
 
 impl AppState {
-    pub fn new(config: &Admin, info: Seen, service: Window, form_paths: Vec<&'static str>) -> Self {
+    pub fn new(
+        config: &Admin,
+        info: ServiceInfo,
+        service: StateHandle,
+        form_paths: Vec<&'static str>,
+    ) -> Self {
         let histories = Mutex::new(vec![History::default(); info.queues.len()]);
         let auth = Authenticator::new(config, info.metrics.auth_failures());
         Self { info, auth, service, form_paths, histories }

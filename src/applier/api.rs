@@ -43,7 +43,7 @@ pub trait Applier<C: Connection = Tx>: Send + Sync + 'static {
                 // The error itself (a full disk, for example) may have ended the transaction.
                 Err(Error { cause: Cause::Database(_), .. }) => applied,
                 // The remaining events would be autocommitted, and applied again on retry.
-                _ if tx.has_ended() => Err(NotCommitted::EndedWithin.into_error().into()),
+                _ if tx.has_ended() => Err(NotCommitted::EndedByApplier.into_error().into()),
                 _ => applied,
             };
             applied.map_err(|error| Error { event: Some(index), ..error })

@@ -9,7 +9,7 @@ use super::rejection::{Rejection, Remedy};
 use super::time::{self, Storage, Zones};
 use crate::event::json::{self, Json, Node, quote};
 use crate::sql::Dialect;
-use crate::store::{ColumnType, Repertoire, Target, TimeType, Value, is_double};
+use crate::store::{ColumnType, ParameterTarget, Repertoire, TimeType, Value, is_double};
 
 /// MySQL reads a longer decimal literal approximately.
 const MYSQL_PRECISION: usize = 65;
@@ -28,7 +28,7 @@ pub struct Conversion<'p> {
 }
 
 impl Conversion<'_> {
-    pub fn convert<'a>(&self, value: Value<'a>, target: &Target) -> Converted<'a> {
+    pub fn convert<'a>(&self, value: Value<'a>, target: &ParameterTarget) -> Converted<'a> {
         match &value {
             Value::Null => return Ok(value),
             Value::Text(text) if text.contains('\0') && target.column_type != ColumnType::Bytes => {
@@ -90,16 +90,16 @@ impl Conversion<'_> {
     }
 
     /// Reads a parameter that is declared as a time, before it is converted for `target`.
-    pub fn declared_time<'a>(&self, value: Value<'a>, target: &Target) -> Converted<'a> {
-        let instant = Target {
+    pub fn declared_time<'a>(&self, value: Value<'a>, target: &ParameterTarget) -> Converted<'a> {
+        let instant = ParameterTarget {
             allows_zero_date: target.allows_zero_date,
-            ..Target::new(ColumnType::Time(TimeType::Instant), "")
+            ..ParameterTarget::new(ColumnType::Time(TimeType::Instant), "")
         };
         self.time(value, TimeType::Instant, &instant)
     }
 
     /// For a value that producers send in place of null.
-    fn absent<'a>(&self, problem: &str, target: &Target) -> Converted<'a> {
+    fn absent<'a>(&self, problem: &str, target: &ParameterTarget) -> Converted<'a> {
         if self.parameter.is_optional() {
             Ok(Value::Null)
         } else {
@@ -107,7 +107,7 @@ impl Conversion<'_> {
         }
     }
 
-    fn number<'a>(&self, value: Value<'a>, target: &Target) -> Converted<'a> {
+    fn number<'a>(&self, value: Value<'a>, target: &ParameterTarget) -> Converted<'a> {
         let number = match &value {
             Value::Integer(_) | Value::Decimal(_) => return self.within_limits(value, target),
             Value::Text(text) => match number::from_text(text) {
@@ -142,7 +142,7 @@ impl Conversion<'_> {
         Ok(if keeps_text { value } else { number })
     }
 
-    fn within_limits<'a>(&self, number: Value<'a>, target: &Target) -> Converted<'a> {
+    fn within_limits<'a>(&self, number: Value<'a>, target: &ParameterTarget) -> Converted<'a> {
         let (whole, fraction) = number::digits(&number);
         let may_keep_fraction = || target.is_operand && !target.sql_type.contains("int");
         let fits = match (&target.column_type, &number) {
@@ -191,7 +191,7 @@ impl Conversion<'_> {
         }
     }
 
-    fn json<'a>(&self, value: Value<'a>, target: &Target) -> Converted<'a> {
+    fn json<'a>(&self, value: Value<'a>, target: &ParameterTarget) -> Converted<'a> {
         let is_document = target.column_type == ColumnType::JsonDocument;
         let is_json = |text: &str| serde_json::from_str::<IgnoredAny>(text).is_ok();
         // MySQL parses a string that is assigned to a JSON column, and configurations rely on it.
@@ -223,7 +223,12 @@ impl Conversion<'_> {
         })
     }
 
-    fn time<'a>(&self, value: Value<'a>, time_type: TimeType, target: &Target) -> Converted<'a> {
+    fn time<'a>(
+        &self,
+        value: Value<'a>,
+        time_type: TimeType,
+        target: &ParameterTarget,
+    ) -> Converted<'a> {
         match &value {
             Value::Text(text)
                 if text.is_empty() && (self.parameter.is_optional() || !target.is_conditional) =>
@@ -247,7 +252,12 @@ impl Conversion<'_> {
         time::for_column(&value, format, usage, self.zones).map_err(Rejection::Time)
     }
 
-    fn array<'a>(&self, value: Value<'a>, target: &Target, element: &Target) -> Converted<'a> {
+    fn array<'a>(
+        &self,
+        value: Value<'a>,
+        target: &ParameterTarget,
+        element: &ParameterTarget,
+    ) -> Converted<'a> {
         match &value {
             // PostgreSQL's own notation, which the server validates.
             Value::Text(text) if text.trim_end().ends_with('}') => Ok(value),
@@ -259,7 +269,7 @@ impl Conversion<'_> {
         }
     }
 
-    fn elements(&self, elements: &[Json<'_>], target: &Target) -> Converted<'static> {
+    fn elements(&self, elements: &[Json<'_>], target: &ParameterTarget) -> Converted<'static> {
         let converted = elements.iter().enumerate().map(|(index, json)| {
             let mut value = match &json.node {
                 Node::Array(inner) if target.column_type != ColumnType::Json => {
@@ -281,7 +291,7 @@ impl Conversion<'_> {
 /// A number is bound as text, because MySQL would otherwise compare the column as a number.
 fn text<'a>(
     value: Value<'a>,
-    target: &Target,
+    target: &ParameterTarget,
     max_chars: Option<usize>,
     repertoire: Option<&Repertoire>,
 ) -> Converted<'a> {
@@ -308,7 +318,7 @@ fn text<'a>(
 }
 
 /// MySQL takes a number that is not a member for the index of one.
-fn enum_member<'a>(value: Value<'a>, target: &Target) -> Converted<'a> {
+fn enum_member<'a>(value: Value<'a>, target: &ParameterTarget) -> Converted<'a> {
     let members = target.sql_type.to_lowercase();
     // The catalog shows these characters in another form, so the server has to check them.
     let is_escaped = |c: char| matches!(c, '\'' | '\\') || c.is_control() || c.len_utf8() == 4;
@@ -344,7 +354,7 @@ fn is_uuid(value: &Value<'_>) -> bool {
     digits().count() == 32 && digits().all(|byte| byte.is_ascii_hexdigit())
 }
 
-fn wrong_type<'a>(value: &Value<'_>, target: &Target) -> Converted<'a> {
+fn wrong_type<'a>(value: &Value<'_>, target: &ParameterTarget) -> Converted<'a> {
     let problem = match value {
         Value::Null => "is null",
         Value::Boolean(_) => "is a boolean",
@@ -359,7 +369,7 @@ fn wrong_type<'a>(value: &Value<'_>, target: &Target) -> Converted<'a> {
     reject(problem, target, Remedy::ChangeColumn)
 }
 
-fn reject<'a>(problem: &str, target: &Target, remedy: Remedy) -> Converted<'a> {
+fn reject<'a>(problem: &str, target: &ParameterTarget, remedy: Remedy) -> Converted<'a> {
     let kind = match target.column_type {
         ColumnType::Integer(_) => "an integer",
         ColumnType::Number(_) | ColumnType::DoubleDecimal => "a number",

@@ -16,7 +16,7 @@ use super::time::Storage;
 use crate::event::json::{Json, Node};
 use crate::event::{MAX_EVENT_TYPE_BYTES, check_key};
 use crate::sql::Statement;
-use crate::store::{DbConnection, Kind, Step};
+use crate::store::{BackendInfo, DbConnection, Step};
 
 /// A message that is sent to a target after the event is committed.
 #[derive(Debug, Clone, Deserialize)]
@@ -71,7 +71,7 @@ impl Emit {
     pub fn new(
         spec: EmitSpec,
         parameters: &BTreeMap<String, ParameterSpec>,
-        database: &Kind,
+        database: &BackendInfo,
     ) -> Result<Self, (&'static str, String)> {
         if let Some(event_type) = &spec.event_type {
             check_key("event type", event_type, MAX_EVENT_TYPE_BYTES)
@@ -88,7 +88,7 @@ impl Emit {
             (None, Some(sql)) => {
                 let statement = Statement::parse(&sql, database.dialect)
                     .map_err(|error| ("sql", error.to_string()))?;
-                if !statement.returns_rows() || statement.is_of_batch() {
+                if !statement.returns_rows() || statement.uses_batch() {
                     return Err((
                         "sql",
                         "expected a SELECT with a body column and no :batch".into(),
@@ -128,7 +128,7 @@ impl Emit {
     /// Has the database validate the query and its `body` column.
     pub fn check(&self, tx: &mut DbConnection) -> QueryResult<()> {
         match &self.body {
-            Body::Query(query) => tx.database().plan(std::slice::from_ref(&query.probe)).map(drop),
+            Body::Query(query) => tx.backend().plan(std::slice::from_ref(&query.probe)).map(drop),
             Body::Payload | Body::Template(_) => Ok(()),
         }
     }
@@ -185,8 +185,11 @@ impl Query {
         let [Part::Each(plan, _)] = &prepared.parts[..] else {
             unreachable!("the query is one statement without :batch")
         };
-        let bodies =
-            tx.database().bodies(&plan.steps[0].statement, &plan.targets[0], &values[0].values)?;
+        let bodies = tx.backend().query_bodies(
+            &plan.steps[0].statement,
+            &plan.targets[0],
+            &values[0].values,
+        )?;
         if bodies.len() > 1 && !self.declared.step.statement.is_ordered() {
             return Err(Error::reject(format!(
                 "the emit query returned {} rows but has no ORDER BY; add one, because the row \

@@ -116,7 +116,7 @@ impl<'a, P> Event<'a, P> {
             event_id,
             target,
             event_type,
-            place,
+            emit_index: place,
             ordering_key,
             payload,
             occurred_at,
@@ -128,7 +128,7 @@ impl<'a, P> Event<'a, P> {
 
 impl<'a> RawEvent<'a> {
     pub(crate) fn new(
-        event: &'a event::Event,
+        event: &'a event::DecodedEvent,
         queue: &'a str,
         message_id: &'a str,
         emissions: &'a Emissions,

@@ -80,7 +80,7 @@ impl Input {
 
 impl DeclaredStep {
     pub fn new(step: Step, array: Option<&str>, specs: &BTreeMap<String, ParameterSpec>) -> Self {
-        let names = step.statement.named().filter(|name| *name != BATCH);
+        let names = step.statement.parameter_names().filter(|name| *name != BATCH);
         let inputs = names.map(|name| Input::new(name, step.repeats, specs)).collect();
         Self { step, inputs, array: array.map(|name| Input::new(name, false, specs)) }
     }

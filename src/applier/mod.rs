@@ -15,9 +15,9 @@ mod rejection;
 mod time;
 
 pub use api::{Applier, Tx};
-pub use declared::{DeclaredApplier, DeclaredApplierError, DeclaredApplierSpec, Trial};
+pub use declared::{DeclaredApplier, DeclaredApplierError, DeclaredApplierSpec, DryRunReport};
 pub(crate) use error::Cause;
 pub use error::Error;
 pub use event::{Event, RawEvent};
-pub use parameter::OF_THE_EVENT;
+pub use parameter::METADATA_PARAMETERS;
 pub use registry::{AnyApplier, Registry};

@@ -76,8 +76,7 @@ impl Kind {
 }
 
 /// Parameters that refer to the event's metadata, even if the payload has such a field.
-// RENAME OF_THE_EVENT METADATA_PARAMETERS
-pub const OF_THE_EVENT: [&str; 4] = ["event_id", "event_type", "occurred_at", "message_id"];
+pub const METADATA_PARAMETERS: [&str; 4] = ["event_id", "event_type", "occurred_at", "message_id"];
 
 /// Where a parameter's value comes from.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -11,7 +11,7 @@ use super::input::{DeclaredStep, Input, Item, Scope};
 use super::parameter::{Kind, Parameter, missing, read};
 use super::time::Storage;
 use crate::event::json::{Json, Node};
-use crate::store::{ColumnType, DbConnection, Plan, Step, StepValues, Target, Value};
+use crate::store::{ColumnType, DbConnection, ParameterTarget, Plan, Step, StepValues, Value};
 
 /// The most bytes that one `for_each` statement binds for one event. A large field that is repeated
 /// for each element would otherwise multiply the size of the message.
@@ -33,9 +33,9 @@ pub enum Part {
 }
 
 struct Binding {
-    target: Target,
+    target: ParameterTarget,
     /// The type that the parameter's other occurrences agree on, if this one has none.
-    inherited: Option<Target>,
+    inherited: Option<ParameterTarget>,
     allows_fraction: bool,
     /// Whether the configuration makes it a time, whatever its target.
     is_time: bool,
@@ -43,7 +43,7 @@ struct Binding {
 
 impl Prepared {
     pub fn new(tx: &mut DbConnection, declared: &[DeclaredStep]) -> QueryResult<Self> {
-        let is_batch = |it: &DeclaredStep| it.step.statement.is_of_batch();
+        let is_batch = |it: &DeclaredStep| it.step.statement.uses_batch();
         let (mut parts, mut targets) = (Vec::new(), Vec::new());
         for group in declared.chunk_by(|one, next| !is_batch(one) && !is_batch(next)) {
             if is_batch(&group[0]) {
@@ -51,7 +51,7 @@ impl Prepared {
                 parts.push(Part::Batch(group[0].step.clone()));
             } else {
                 let steps: Vec<Step> = group.iter().map(|it| it.step.clone()).collect();
-                let (plan, first) = (tx.database().plan(&steps)?, targets.len());
+                let (plan, first) = (tx.backend().plan(&steps)?, targets.len());
                 targets.extend_from_slice(&plan.targets);
                 parts.push(Part::Each(plan, first..targets.len()));
             }
@@ -84,7 +84,7 @@ impl Prepared {
 
     pub fn is_current(&self, tx: &mut DbConnection) -> QueryResult<bool> {
         self.parts.iter().try_fold(true, |is_current, part| match part {
-            Part::Each(plan, _) => Ok(is_current && tx.database().is_current(plan)?),
+            Part::Each(plan, _) => Ok(is_current && tx.backend().is_current(plan)?),
             Part::Batch(_) => Ok(is_current),
         })
     }
@@ -127,7 +127,7 @@ impl Prepared {
 
 impl Binding {
     /// `all` are the targets of every occurrence of the parameter.
-    fn new(parameter: &Parameter, target: &Target, all: &[&Target]) -> Self {
+    fn new(parameter: &Parameter, target: &ParameterTarget, all: &[&ParameterTarget]) -> Self {
         let any = |test: fn(&ColumnType) -> bool| all.iter().any(|it| test(&it.column_type));
         let is_open =
             target.column_type == ColumnType::Unknown && !all.iter().any(|it| it.is_conditional);
@@ -142,7 +142,7 @@ impl Binding {
         let has_spare_format = parameter.time_format().is_some() && !has_time_column;
         Self {
             target: target.clone(),
-            inherited: inherited.map(|column_type| Target::new(column_type, "")),
+            inherited: inherited.map(|column_type| ParameterTarget::new(column_type, "")),
             allows_fraction: parameter.kind().is_some()
                 || target.column_type == ColumnType::Unknown
                     && any(|it| *it != ColumnType::Unknown),

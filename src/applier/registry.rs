@@ -10,12 +10,12 @@ use super::api::{Applier, Tx};
 use super::error::{Cause, Error};
 use super::event::{Event, RawEvent};
 use crate::event::Decoder;
-use crate::store::{Connection, ErrorClass, Failure, Kind, NotCommitted};
+use crate::store::{BackendInfo, Connection, ErrorClass, Failure, NotCommitted};
 
 /// The object-safe interface of Rust and SQL appliers.
 pub trait AnyApplier: Send + Sync {
     /// The database that the applier requires, or `None` if it works on all.
-    fn database(&self) -> Option<&'static Kind> {
+    fn database(&self) -> Option<&'static BackendInfo> {
         None
     }
 
@@ -32,7 +32,7 @@ pub trait AnyApplier: Send + Sync {
 struct Typed<A, C>(A, PhantomData<fn(C)>);
 
 impl<A: Applier<C>, C: Connection> AnyApplier for Typed<A, C> {
-    fn database(&self) -> Option<&'static Kind> {
+    fn database(&self) -> Option<&'static BackendInfo> {
         C::KIND
     }
 
@@ -49,7 +49,7 @@ impl<A: Applier<C>, C: Connection> AnyApplier for Typed<A, C> {
                 Err(error) => {
                     let reason =
                         format!("the payload does not fit what the applier expects: {error}");
-                    failures.push(Failure { event: index, class: ErrorClass::Never, reason });
+                    failures.push(Failure { event: index, class: ErrorClass::Permanent, reason });
                 }
             }
         }
@@ -68,10 +68,10 @@ impl<A: Applier<C>, C: Connection> AnyApplier for Typed<A, C> {
             Err(Error { cause, event: Some(event) }) => {
                 let event = order[event];
                 let (class, reason) = match cause {
-                    Cause::Rejected(reason) => (ErrorClass::Never, reason),
-                    Cause::Retry(reason) => (ErrorClass::Later, reason),
-                    Cause::Database(error) if NotCommitted::EndedWithin.is_in(&error) => {
-                        (ErrorClass::Ended, error.to_string())
+                    Cause::Rejected(reason) => (ErrorClass::Permanent, reason),
+                    Cause::Retry(reason) => (ErrorClass::Transient, reason),
+                    Cause::Database(error) if NotCommitted::EndedByApplier.matches(&error) => {
+                        (ErrorClass::InDoubt, error.to_string())
                     }
                     Cause::Database(error) => return Err(error.into()),
                 };
@@ -125,8 +125,7 @@ impl Registry {
     }
 
     /// Event types that were registered more than once.
-    // RENAME twice duplicate_types
-    pub fn twice(&self) -> &[String] {
+    pub fn duplicate_types(&self) -> &[String] {
         &self.duplicates
     }
 

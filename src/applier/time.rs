@@ -4,7 +4,7 @@ use chrono::{DateTime, Datelike, FixedOffset, NaiveDateTime, NaiveTime, Timelike
 
 use crate::event::{TimeError, TimeFormat, Timestamp, Zone};
 use crate::sql::Dialect;
-use crate::store::{Kind, TIME_FORMAT, TimeType, Value};
+use crate::store::{BackendInfo, TIME_FORMAT, TimeType, Value};
 
 /// How a statement uses a time.
 #[derive(Debug, Clone, Copy)]
@@ -27,7 +27,7 @@ pub struct Storage {
 }
 
 impl Storage {
-    pub fn of(database: &Kind) -> Self {
+    pub fn of(database: &BackendInfo) -> Self {
         let (has_time_types, reads_offsets) =
             (database.has_time_types, database.reads_time_offsets);
         Self { zone: None, dialect: database.dialect, has_time_types, reads_offsets }

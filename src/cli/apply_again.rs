@@ -11,7 +11,7 @@ use super::failure::Result;
 use super::inspect::describe_reapply;
 use super::output::printable;
 use super::prompt::confirm;
-use crate::ops::{Again, state, time};
+use crate::ops::{ReapplyOutcome, event_state, format_time};
 use crate::service::Service;
 use crate::store::{Operator, inspect};
 
@@ -41,10 +41,10 @@ pub fn apply_again(service: &Service, file: &Path, args: &ApplyAgainArgs) -> Res
     let payload = payload.transpose()?;
     let record = db.read(|tx, consumer| inspect(tx, consumer, id))?;
     if let Some(claim) = &record.claim {
-        let (state, at) = (state(&record), time(claim.processed_at));
+        let (state, at) = (event_state(&record), format_time(claim.processed_at));
         println!("{}: {state} at {at}; those changes will not be undone", printable(id));
     }
-    record.again.iter().for_each(|entry| println!("{}", describe_reapply(entry)));
+    record.reapplications.iter().for_each(|entry| println!("{}", describe_reapply(entry)));
     if !yes && !confirm("Reapply the event with the current applier?")? {
         println!("not applied");
         return Ok(());
@@ -52,12 +52,20 @@ pub fn apply_again(service: &Service, file: &Path, args: &ApplyAgainArgs) -> Res
     let operator = Operator { name: &operator_name(), note };
     let in_doubt =
         |reason, advice| Err(format!("{reason}; the outcome is in doubt. {advice}").into());
-    match ops.apply_again(id, payload, *differs, operator, Some(record.again.len()))? {
-        Again::Applied => println!("applied"),
-        Again::DoneBefore => println!("the event was already reapplied with this note; skipped"),
-        Again::Refused(reason) => return Err(format!("nothing was changed: {reason}").into()),
-        Again::Unknown(reason) => return in_doubt(reason, "It is safe to repeat this command"),
-        Again::Unclear(reason) => return in_doubt(reason, "Check your tables before trying again"),
+    match ops.reapply(id, payload, *differs, operator, Some(record.reapplications.len()))? {
+        ReapplyOutcome::Applied => println!("applied"),
+        ReapplyOutcome::AlreadyReapplied => {
+            println!("the event was already reapplied with this note; skipped")
+        }
+        ReapplyOutcome::Refused(reason) => {
+            return Err(format!("nothing was changed: {reason}").into());
+        }
+        ReapplyOutcome::ConnectionLost(reason) => {
+            return in_doubt(reason, "It is safe to repeat this command");
+        }
+        ReapplyOutcome::InDoubt(reason) => {
+            return in_doubt(reason, "Check your tables before trying again");
+        }
     }
     Ok(())
 }

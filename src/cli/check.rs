@@ -12,16 +12,17 @@ use super::try_event::dry_run_event;
 use crate::applier::DeclaredApplierError;
 use crate::cmq::{CmqError, CredentialProvider};
 use crate::config::{Config, Problem};
-use crate::event::{Event, below};
+use crate::event::{DecodedEvent, child_pointer};
 use crate::outbox::Transport;
 use crate::outcome::HoldReason;
 use crate::service::mysql_lint;
 use crate::service::{
-    Retaining, Service, check_retention, forgotten_queues, forgotten_targets, id_changes,
-    server_concerns, unknown_types,
+    RetentionMode, Service, check_retention, id_changes, server_warnings, unknown_queue_warning,
+    unknown_target_warning, unknown_types,
 };
 use crate::store::{
-    HeldFilter, Store, TablesState, list_held, newer_tables, tables_state, unsupported_time_zone,
+    HeldFilter, Store, TablesState, list_held, newer_tables_message, tables_state,
+    unsupported_time_zone,
 };
 
 /// Problems fail the check. Notes point out likely mistakes and do not.
@@ -36,7 +37,7 @@ pub fn check(service: &Service, file: &Path) -> Result {
     let mut findings = Findings { problems: Vec::new(), notes: config.warnings() };
     let store = config.store();
     if check_database(&config, &store, &mut findings) && check_time_zone(&store, &mut findings) {
-        for name in service.pending(&store) {
+        for name in service.pending_migrations(&store) {
             println!("{name}: pending migration; `run` or `migrate` will apply it");
         }
         check_settings(&config, &store, &mut findings);
@@ -91,7 +92,7 @@ fn check_database(config: &Config, store: &Store, findings: &mut Findings) -> bo
         }
         Ok(Err(error)) => add(format!("cannot inspect hapax's tables: {error}")),
         Ok(Ok(TablesState::UpToDate)) => println!("{url}: connected; up to date"),
-        Ok(Ok(TablesState::Newer(version))) => add(newer_tables(version)),
+        Ok(Ok(TablesState::Newer(version))) => add(newer_tables_message(version)),
         Ok(Ok(TablesState::Old)) => println!(
             "{url}: connected; migrations are pending. `hapax run` applies them, or run `hapax \
              migrate` as a user who can create tables"
@@ -113,14 +114,14 @@ fn check_time_zone(store: &Store, findings: &mut Findings) -> bool {
 }
 
 fn check_settings(config: &Config, store: &Store, findings: &mut Findings) {
-    let warnings = store.transact_here(|tx| server_concerns(tx, config));
+    let warnings = store.transact_here(|tx| server_warnings(tx, config));
     for reason in warnings.unwrap_or_else(|error| vec![error.to_string()]) {
         findings.problems.push(Problem::new("database.url", reason));
     }
 }
 
 fn check_appliers(service: &Service, config: &Config, store: &Store, findings: &mut Findings) {
-    let table_notes = store.transact_here(|tx| tx.database().notes()).unwrap_or_default();
+    let table_notes = store.transact_here(|tx| tx.backend().notes()).unwrap_or_default();
     findings.notes.extend(table_notes.into_iter().map(|note| Problem::new("database.url", note)));
     for (index, applier) in config.appliers.iter().enumerate() {
         let key = |key: &str| format!("applier[{index}].{key}");
@@ -155,9 +156,11 @@ fn leaf_pointers(value: &Value, pointer: &str) -> Vec<String> {
     match value {
         Value::Object(fields) if !fields.is_empty() => fields
             .iter()
-            .flat_map(|(key, value)| leaf_pointers(value, &below(pointer, key)))
+            .flat_map(|(key, value)| leaf_pointers(value, &child_pointer(pointer, key)))
             .collect(),
-        Value::Array(items) if !items.is_empty() => leaf_pointers(&items[0], &below(pointer, "*")),
+        Value::Array(items) if !items.is_empty() => {
+            leaf_pointers(&items[0], &child_pointer(pointer, "*"))
+        }
         _ => vec![pointer.to_owned()],
     }
 }
@@ -168,7 +171,7 @@ fn held_event(
     config: &Config,
     store: &Store,
     event_type: &str,
-) -> Option<(i64, Event)> {
+) -> Option<(i64, DecodedEvent)> {
     let filter = HeldFilter { event_type: Some(event_type.to_owned()), ..HeldFilter::default() };
     let messages = store.read_here(|tx| list_held(tx, &config.consumer, &filter, 10)).ok()?;
     let ops = service.ops(config, store.clone()).ok()?;
@@ -185,14 +188,14 @@ fn check_stored_state(service: &Service, config: &Config, store: &Store, finding
     if !is_migrated || types.is_empty() {
         return;
     }
-    if let Ok(Some(warning)) = store.read_here(|tx| forgotten_targets(tx, config)) {
+    if let Ok(Some(warning)) = store.read_here(|tx| unknown_target_warning(tx, config)) {
         findings.problems.push(Problem::new("target", warning));
     }
-    if let Ok(Some(warning)) = store.read_here(|tx| forgotten_queues(tx, config)) {
+    if let Ok(Some(warning)) = store.read_here(|tx| unknown_queue_warning(tx, config)) {
         findings.notes.push(Problem::new("queue", warning));
     }
     if let Err(error) =
-        check_retention(store, &config.consumer, &types, &config.retention, Retaining::IsAsked)
+        check_retention(store, &config.consumer, &types, &config.retention, RetentionMode::DryRun)
     {
         findings.problems.push(Problem::new("retention", error.to_string()));
     }
@@ -225,7 +228,7 @@ fn check_queues_and_targets(config: &Config, findings: &mut Findings) {
         }
         for (index, target) in config.targets.iter().enumerate() {
             let probe = match Transport::new(target, &credentials) {
-                Ok(transport) => transport.reach().await,
+                Ok(transport) => transport.probe().await,
                 Err(error) => Err(error.to_string()),
             };
             match probe {

@@ -10,8 +10,8 @@ use crate::config::Config;
 use crate::ops::Operations;
 use crate::service::Service;
 use crate::store::{
-    DbConnection, HeldMessage, Store, TablesState, TransactionError, find_held, newer_tables,
-    tables_state,
+    DbConnection, HeldMessage, Store, TablesState, TransactionError, find_held,
+    newer_tables_message, tables_state,
 };
 
 /// The configured database, verified to have no pending migrations.
@@ -26,7 +26,7 @@ impl Database {
         let store = config.store();
         let reason = match store.run_alone(tables_state)? {
             Ok(TablesState::UpToDate) => return Ok(Self { config, store }),
-            Ok(TablesState::Newer(version)) => newer_tables(version),
+            Ok(TablesState::Newer(version)) => newer_tables_message(version),
             Ok(TablesState::Old) => {
                 "hapax's tables are missing or out of date; run `hapax migrate`".to_owned()
             }

@@ -6,7 +6,7 @@ use std::path::Path;
 
 use super::failure::{Failure, Result};
 use super::output::printable;
-use crate::event::{Content, Envelope, Event, Malformed, Part, Payload};
+use crate::event::{Content, DecodedEvent, Envelope, Malformed, Part, Payload};
 use crate::input::{Message, Messages};
 use crate::ops::Operations;
 
@@ -109,7 +109,7 @@ pub fn read_payload(ops: &Operations, path: &Path) -> Result<Payload> {
 #[derive(Default)]
 pub struct Decoded {
     /// The first event with each id.
-    pub events: Vec<Event>,
+    pub events: Vec<DecodedEvent>,
     /// For each event, the index of its message.
     pub messages: Vec<usize>,
     /// For each event, its file, line and element.

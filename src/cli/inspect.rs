@@ -13,10 +13,10 @@ use crate::applier::DeclaredApplier;
 use crate::config::Config;
 use crate::event::hex;
 use crate::executor::short_digest;
-use crate::ops::{json, state, time, unsent};
+use crate::ops::{event_state, format_time, json, unsent_messages};
 use crate::outbox::message_key;
 use crate::store::{
-    self, AuditEntry, EventRecord, MAX_HELD, OutboxMessage, StoredClaim, find_held,
+    self, AuditEntry, EventRecord, MAX_INSPECTED_HELD, OutboxMessage, StoredClaim, find_held,
 };
 
 #[derive(Args)]
@@ -33,7 +33,7 @@ pub fn inspect(file: &Path, args: &InspectArgs) -> Result {
     let id = args.event_id.as_str();
     let record = db.read(|tx, consumer| store::inspect(tx, consumer, id))?;
     let declared = db.config.target_names();
-    let outbox = db.read(|tx, consumer| unsent(tx, consumer, id, &declared))?;
+    let outbox = db.read(|tx, consumer| unsent_messages(tx, consumer, id, &declared))?;
     if args.json {
         let mut object = json::to_value(json::Event::new(id, &record, &outbox));
         for (index, brief) in record.held.iter().enumerate() {
@@ -46,7 +46,8 @@ pub fn inspect(file: &Path, args: &InspectArgs) -> Result {
         print(id, &record);
         outbox.iter().for_each(|message| println!("{}", outbox::summary(message)));
         // A discarded or in-doubt event may have emitted nothing.
-        if let Some(claim) = record.claim.as_ref().filter(|_| state(&record).starts_with("applied"))
+        if let Some(claim) =
+            record.claim.as_ref().filter(|_| event_state(&record).starts_with("applied"))
         {
             print_sent(&db.config, claim, id, &outbox);
         }
@@ -77,24 +78,24 @@ fn print_sent(config: &Config, claim: &StoredClaim, event_id: &str, unsent: &[Ou
 }
 
 pub fn describe_reapply(entry: &AuditEntry) -> String {
-    let (at, note) = (time(entry.done_at), printable(&entry.note));
+    let (at, note) = (format_time(entry.done_at), printable(&entry.note));
     format!("reapplied at {at} by {:?}: {note}", entry.done_by)
 }
 
 fn print(id: &str, record: &EventRecord) {
-    let EventRecord { claim, held, decisions, again } = record;
-    let (id, state) = (printable(id), state(record));
+    let EventRecord { claim, held, decisions, reapplications: again } = record;
+    let (id, state) = (printable(id), event_state(record));
     match claim {
         None => println!("{id}: {state}"),
         Some(StoredClaim { claim, event_type, message_id, processed_at, occurred_at, .. }) => {
-            println!("{id}: {state} at {}", time(*processed_at));
+            println!("{id}: {state} at {}", format_time(*processed_at));
             println!("  type         {}", printable(event_type));
             println!("  message      {}", printable(message_id));
             println!("  digest       {}", short_digest(&claim.digest));
             if let Some(at) = occurred_at {
                 println!(
                     "  occurred at  {} (from the first copy; later copies may differ)",
-                    time(*at)
+                    format_time(*at)
                 );
             }
         }
@@ -103,13 +104,13 @@ fn print(id: &str, record: &EventRecord) {
         println!(
             "held message {} since {} ({}): {}",
             message.id,
-            time(message.first_held_at),
+            format_time(message.first_held_at),
             message.reason,
             printable(&message.detail)
         );
     }
-    if held.len() == MAX_HELD {
-        println!("only {MAX_HELD} held messages are shown; there may be more");
+    if held.len() == MAX_INSPECTED_HELD {
+        println!("only {MAX_INSPECTED_HELD} held messages are shown; there may be more");
     }
     for entry in decisions {
         println!(
@@ -117,7 +118,7 @@ fn print(id: &str, record: &EventRecord) {
             entry.held_id,
             entry.reason,
             entry.decision,
-            time(entry.decided_at),
+            format_time(entry.decided_at),
             entry.decided_by,
             printable(&entry.note)
         );

@@ -13,11 +13,11 @@ use super::failure::{Failure, Result};
 use super::output::{plural, printable, printable_lines};
 use super::prompt::confirm;
 use crate::event::hex;
-use crate::ops::{json, time};
+use crate::ops::{format_time, json};
 use crate::outbox::LONGEST_LEASE;
 use crate::store::{
-    Action, Operator, OutboxFilter, OutboxMessage, discard_outgoing, list_outgoing, outgoing,
-    paused_targets, record_audit, send_again, unknown_targets,
+    AuditAction, Operator, OutboxFilter, OutboxMessage, discard_outgoing, find_outgoing,
+    list_outgoing, paused_targets, record_audit, retry_outgoing, unknown_targets,
 };
 
 /// Messages updated per transaction.
@@ -49,7 +49,7 @@ impl FilterArgs {
     fn filter(&self) -> OutboxFilter {
         let Self { target, for_a_person } = self;
         let for_a_person = for_a_person.then_some(true);
-        OutboxFilter { target: target.clone(), for_a_person, after_id: None }
+        OutboxFilter { target: target.clone(), is_dead_letter: for_a_person, after_id: None }
     }
 }
 
@@ -97,7 +97,7 @@ pub fn outbox(file: &Path, command: &OutboxCommand) -> Result {
 
 fn retry(db: &Database, args: &SelectionArgs) -> Result {
     let (changed, selected) = update_selected(db, args, &|ids| {
-        db.write(|tx, consumer| send_again(tx, consumer, ids, LONGEST_LEASE))
+        db.write(|tx, consumer| retry_outgoing(tx, consumer, ids, LONGEST_LEASE))
     })?;
     if changed > 0 {
         audit_retry(db, args)?;
@@ -155,7 +155,7 @@ fn audit_retry(db: &Database, args: &SelectionArgs) -> Result {
         (true, None) => "outbox/all".to_owned(),
     };
     let operator = Operator { name: &operator_name(), note: "" };
-    db.write(|tx, consumer| record_audit(tx, consumer, operator, Action::Retried, &subject))
+    db.write(|tx, consumer| record_audit(tx, consumer, operator, AuditAction::Retried, &subject))
 }
 
 fn list(db: &Database, ListArgs { filter, listing }: &ListArgs) -> Result {
@@ -165,7 +165,7 @@ fn list(db: &Database, ListArgs { filter, listing }: &ListArgs) -> Result {
     let next_try = |message: &OutboxMessage| match message.next_try {
         None => "needs operator action".to_owned(),
         Some(_) if paused.contains_key(&message.target) => "when resumed".to_owned(),
-        Some(at) => time(at),
+        Some(at) => format_time(at),
     };
     let headings =
         ["ID", "TARGET", "TYPE", "EVENT", "CREATED", "ATTEMPTS", "NEXT ATTEMPT", "ERROR"];
@@ -175,7 +175,7 @@ fn list(db: &Database, ListArgs { filter, listing }: &ListArgs) -> Result {
             message.target.clone(),
             message.event_type.clone(),
             message.event_id.clone(),
-            time(message.created_at),
+            format_time(message.created_at),
             message.tries.to_string(),
             next_try(message),
             message.detail.clone(),
@@ -194,7 +194,7 @@ fn list(db: &Database, ListArgs { filter, listing }: &ListArgs) -> Result {
 
 fn show(db: &Database, args: &ShowArgs) -> Result {
     let id = args.id;
-    let found = db.read(|tx, consumer| outgoing(tx, consumer, id))?;
+    let found = db.read(|tx, consumer| find_outgoing(tx, consumer, id))?;
     let Some((message, payload)) = found else { return Err(not_found(id)) };
     if args.json {
         let mut object = json::to_value(json::OutboxMessage::from(&message));
@@ -205,7 +205,7 @@ fn show(db: &Database, args: &ShowArgs) -> Result {
     println!("{}", summary(&message));
     println!("  type     {}", printable(&message.event_type));
     println!("  event    {}", printable(&message.event_id));
-    println!("  created  {}", time(message.created_at));
+    println!("  created  {}", format_time(message.created_at));
     println!("  payload  {}", printable_lines(&payload));
     Ok(())
 }
@@ -221,8 +221,8 @@ pub fn summary(message: &OutboxMessage) -> String {
     let OutboxMessage { id, message_key, target, tries, next_try, detail, .. } = message;
     let key = hex(message_key);
     let attempts = plural(tries, "attempt");
-    let next =
-        next_try.map_or("needs operator action".into(), |at| format!("next attempt {}", time(at)));
+    let next = next_try
+        .map_or("needs operator action".into(), |at| format!("next attempt {}", format_time(at)));
     let error = if detail.is_empty() { String::new() } else { format!(": {}", printable(detail)) };
     format!("message {id} to {target} (key {key}): not sent after {attempts}, {next}{error}")
 }
@@ -236,7 +236,8 @@ fn update_selected(
     if !args.all {
         let ids = BTreeSet::from_iter(args.ids.iter().copied());
         for &id in &ids {
-            db.read(|tx, consumer| outgoing(tx, consumer, id))?.ok_or_else(|| not_found(id))?;
+            db.read(|tx, consumer| find_outgoing(tx, consumer, id))?
+                .ok_or_else(|| not_found(id))?;
         }
         let ids = Vec::from_iter(ids);
         return Ok((work(&ids)?, ids.len()));

@@ -8,8 +8,10 @@ use super::context::operator_name;
 use super::database::Database;
 use super::failure::{Failure, Result};
 use crate::config::Config;
-use crate::ops::time;
-use crate::store::{self, Action, Operator, Subject, deeds_with, event_types, paused};
+use crate::ops::format_time;
+use crate::store::{
+    self, AuditAction, Operator, PauseSubject, event_types, find_audit_entries, paused,
+};
 
 #[derive(Args)]
 pub struct PauseArgs {
@@ -35,10 +37,10 @@ struct SubjectArgs {
 }
 
 impl SubjectArgs {
-    fn subject(&self) -> Option<Subject> {
-        let queue = self.queue.clone().map(Subject::Queue);
-        let event_type = || self.event_type.clone().map(Subject::EventType);
-        queue.or_else(event_type).or_else(|| self.target.clone().map(Subject::Target))
+    fn subject(&self) -> Option<PauseSubject> {
+        let queue = self.queue.clone().map(PauseSubject::Queue);
+        let event_type = || self.event_type.clone().map(PauseSubject::EventType);
+        queue.or_else(event_type).or_else(|| self.target.clone().map(PauseSubject::Target))
     }
 }
 
@@ -77,22 +79,27 @@ fn list(db: &Database) -> Result {
         println!("nothing is paused");
     }
     for (subject, by, at) in found {
-        let entries = db.read(|tx, consumer| deeds_with(tx, consumer, Action::Paused, &subject))?;
+        let entries = db
+            .read(|tx, consumer| find_audit_entries(tx, consumer, AuditAction::Paused, &subject))?;
         let note = entries.last().map(|entry| entry.note.as_str()).filter(|note| !note.is_empty());
         let suffix = note.map_or(String::new(), |note| format!(": {note}"));
-        println!("{subject}: paused by {by:?} at {}{suffix}", time(at));
+        println!("{subject}: paused by {by:?} at {}{suffix}", format_time(at));
     }
     Ok(())
 }
 
 /// Rejects unknown names, because a typo would silently pause nothing. Event types are also read
 /// from the database, since another program may own their appliers.
-fn check_exists(db: &Database, subject: &Subject) -> Result {
+fn check_exists(db: &Database, subject: &PauseSubject) -> Result {
     let Config { queues, targets, appliers, .. } = &db.config;
     let (kind, name, names): (_, _, Vec<String>) = match subject {
-        Subject::Queue(name) => ("queue", name, queues.iter().map(|q| q.name.clone()).collect()),
-        Subject::Target(name) => ("target", name, targets.iter().map(|t| t.name.clone()).collect()),
-        Subject::EventType(name) => {
+        PauseSubject::Queue(name) => {
+            ("queue", name, queues.iter().map(|q| q.name.clone()).collect())
+        }
+        PauseSubject::Target(name) => {
+            ("target", name, targets.iter().map(|t| t.name.clone()).collect())
+        }
+        PauseSubject::EventType(name) => {
             let mut names = db.read(event_types)?;
             names.extend(appliers.iter().map(|applier| applier.event_type().to_owned()));
             names.sort();

@@ -10,7 +10,7 @@ use tokio::time::{Interval, interval, timeout_at};
 
 use super::preflight::{check_listen_address, check_queues};
 use crate::config::{Config, hash_of};
-use crate::service::{Retaining, Service, check_retention};
+use crate::service::{RetentionMode, Service, check_retention};
 
 const SECRET_POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// Delay before retrying a rejected configuration; its database may only have been unavailable.
@@ -150,13 +150,13 @@ fn start_validation(service: &Service, file: &Path, current: &Config) -> Validat
 
 fn load_and_validate(service: &Service, file: &Path, current: &Config) -> Result<Config, String> {
     let config = Config::load(file).map_err(|error| error.to_string())?;
-    let registry = service.full_registry(&config).map_err(|error| error.to_string())?;
+    let registry = service.validated_registry(&config).map_err(|error| error.to_string())?;
     let needs_restart = "cannot be changed by a reload, because existing claims depend on it; \
         restart the service to change it";
     if config.consumer != current.consumer {
         return Err(format!("consumer: {needs_restart}"));
     }
-    if config.database.url.place() != current.database.url.place() {
+    if config.database.url.location() != current.database.url.location() {
         return Err(format!("database.url: {needs_restart}"));
     }
     let admin_address = |config: &Config| config.admin.as_ref().map(|admin| admin.listen);
@@ -172,7 +172,7 @@ fn load_and_validate(service: &Service, file: &Path, current: &Config) -> Result
         .try_connection()
         .map_err(|(reason, _)| format!("database.url: no connection: {reason}"))?;
     let types = registry.event_types();
-    check_retention(&store, &config.consumer, &types, &config.retention, Retaining::IsAsked)
+    check_retention(&store, &config.consumer, &types, &config.retention, RetentionMode::DryRun)
         .map_err(|error| error.to_string())?;
     check_queues(&config, current).map(|()| config)
 }

@@ -10,7 +10,7 @@ use super::context::load_config;
 use super::failure::{EXIT_RESTART_LIMIT, EXIT_USAGE, Failure, Result};
 use super::logging::{self, Logging};
 use super::reload::Reloader;
-use crate::actors::Received;
+use crate::actors::UnsettledMessages;
 use crate::config::Config;
 use crate::service::{RunningService, Service, ServiceError};
 use crate::support::signals::stop_requested;
@@ -40,7 +40,7 @@ async fn consume(
     let mut stop = std::pin::pin!(stop_requested());
     let (mut reload, mut systemd) = (Reloader::new(&config), Systemd::new());
     // Passes unsettled messages to the next service instance.
-    let received = Received::default();
+    let received = UnsettledMessages::default();
     let mut running = service.clone().start_with(config.clone(), received.clone())?;
     let mut is_stopping = false;
     // `next` starts once the running service has drained. `fallback` is the last working
@@ -54,7 +54,7 @@ async fn consume(
                 tracing::info!(signal, "stopping");
                 systemd.notify(&[NotifyState::Stopping]);
                 (is_stopping, next, fallback) = (true, None, None);
-                running.begin_to_drain();
+                running.request_drain();
             }
             result = running.ended() => {
                 if let Some(new) = next.take() {
@@ -74,7 +74,7 @@ async fn consume(
             new = reload.next(service, file, &config), if next.is_none() && !is_stopping => {
                 tracing::info!("configuration reloaded; restarting after in-flight messages drain");
                 (next, *has_reloaded) = (Some(new), true);
-                running.begin_to_drain();
+                running.request_drain();
             }
             () = systemd.heartbeat(&running) => {}
         }

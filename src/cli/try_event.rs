@@ -14,16 +14,16 @@ use super::database::Database;
 use super::event_file::{self, Decoded};
 use super::failure::{Failure, Result};
 use super::output::{plural, printable};
-use crate::applier::{AnyApplier, DeclaredApplier, DeclaredApplierError, RawEvent, Trial};
+use crate::applier::{AnyApplier, DeclaredApplier, DeclaredApplierError, DryRunReport, RawEvent};
 use crate::config::{Config, Problem};
-use crate::event::Event;
-use crate::executor::is_of;
+use crate::event::DecodedEvent;
+use crate::executor::matches_digest;
 use crate::ops::Operations;
 use crate::outbox::Emissions;
 use crate::service::Service;
 use crate::store::{
-    Abort, Aborted, DbConnection, Emission, ErrorClass, NotCommitted, Shown, Store, inspect,
-    overhear, still_open,
+    Abort, Aborted, DbConnection, Emission, ErrorClass, NotCommitted, StatementOutput, Store,
+    capture_queries, ensure_transaction_open, inspect,
 };
 
 /// Maximum number of rows printed per statement.
@@ -94,7 +94,7 @@ enum ApplierKind<'a> {
 }
 
 enum Report {
-    Declared(Result<Trial, String>),
+    Declared(Result<DryRunReport, String>),
     /// The SQL that a Rust applier executed, and its error if it failed.
     Function(Vec<String>, Option<String>),
 }
@@ -103,7 +103,7 @@ fn find_applier<'a>(
     file: &Path,
     config: &'a Config,
     ops: &'a Operations,
-    Event { event_type, .. }: &Event,
+    DecodedEvent { event_type, .. }: &DecodedEvent,
 ) -> Result<ApplierKind<'a>> {
     let Some(executor) = ops.executors.get(event_type) else {
         let text = format!(
@@ -143,10 +143,14 @@ fn check_statements(config: &Config, store: &Store, applier: &Arc<DeclaredApplie
 }
 
 /// The outcome if the event id is already claimed. `None` if not, or if hapax's tables are missing.
-fn outcome_if_claimed(config: &Config, store: &Store, event: &Event) -> Option<&'static str> {
+fn outcome_if_claimed(
+    config: &Config,
+    store: &Store,
+    event: &DecodedEvent,
+) -> Option<&'static str> {
     let record = store.read_here(|tx| inspect(tx, &config.consumer, &event.id)).ok()?;
     let applied = record.claim?.claim.digest;
-    Some(if is_of(event, &applied) {
+    Some(if matches_digest(event, &applied) {
         "the event was applied before, so it would be skipped as a duplicate"
     } else {
         "the event id was applied with different content, so the event would be held (conflict)"
@@ -156,8 +160,8 @@ fn outcome_if_claimed(config: &Config, store: &Store, event: &Event) -> Option<&
 pub fn dry_run_event(
     applier: &DeclaredApplier,
     store: &Store,
-    event: &Event,
-) -> Result<Trial, String> {
+    event: &DecodedEvent,
+) -> Result<DryRunReport, String> {
     let show = |tx: &mut DbConnection, _, context: RawEvent<'_>| applier.show(tx, &context);
     run_and_roll_back(store, std::slice::from_ref(event), show)?.remove(0)
 }
@@ -169,7 +173,7 @@ impl ApplierKind<'_> {
             Self::Function(applier) => applier,
         };
         let queries: Arc<Mutex<Vec<String>>> = Arc::default();
-        overhear(tx, &queries);
+        capture_queries(tx, &queries);
         let applied = applier.apply(tx, &[*event]);
         tx.set_instrumentation(|_: InstrumentationEvent<'_>| {});
         let failure = match applied {
@@ -185,7 +189,7 @@ impl ApplierKind<'_> {
 /// Runs `work` with each event and its index, in a transaction that is rolled back.
 fn run_and_roll_back<T>(
     store: &Store,
-    events: &[Event],
+    events: &[DecodedEvent],
     mut work: impl FnMut(&mut DbConnection, usize, RawEvent<'_>) -> T,
 ) -> Result<Vec<T>, String> {
     let result =
@@ -194,17 +198,17 @@ fn run_and_roll_back<T>(
             for (number, event) in events.iter().enumerate() {
                 let emissions = Emissions::default();
                 values.push(work(tx, number, RawEvent::new(event, "try", "try", &emissions)));
-                still_open(tx)?;
+                ensure_transaction_open(tx)?;
             }
-            if tx.database().has_ended_surely() {
-                return Err(NotCommitted::EndedWithin.into_error().into());
+            if tx.backend().has_ended_on_server() {
+                return Err(NotCommitted::EndedByApplier.into_error().into());
             }
             Err(Abort::Refused(values))
         });
     match result.map_err(|error| error.to_string())? {
         Ok(never) => match never {},
         Err(Aborted::Refused(values)) => Ok(values),
-        Err(Aborted::Database(error)) if NotCommitted::EndedWithin.is_in(&error.error) => {
+        Err(Aborted::Database(error)) if NotCommitted::EndedByApplier.matches(&error.error) => {
             Err(format!("{error}; earlier changes may have been committed, so check your tables"))
         }
         Err(Aborted::Database(error)) => Err(error.to_string()),
@@ -231,7 +235,7 @@ fn read_events(service: &Service, args: &TryArgs, config: &Config) -> Result<Dec
 
 fn statement_failure(number: usize, class: ErrorClass, reason: &str) -> Failure {
     let outcome = match class {
-        ErrorClass::Never => "held for operator action (rejected)",
+        ErrorClass::Permanent => "held for operator action (rejected)",
         _ => "retried until held.give_up_after",
     };
     // Some errors already name their statement.
@@ -256,7 +260,7 @@ fn print(report: &Report) -> Result {
     }
     for (index, shown) in report.statements.iter().enumerate() {
         match shown {
-            Ok(Shown { changed, rows }) => {
+            Ok(StatementOutput { changed, rows }) => {
                 println!("statement {}: {}", index + 1, plural(changed, "row"));
                 for row in rows.iter().take(ROWS_SHOWN) {
                     println!("    {}", printable(row));

@@ -10,7 +10,7 @@ use super::failure::{Failure, Result};
 use super::output::plural;
 use crate::outcome::HoldReason;
 use crate::store::{
-    DbConnection, HeldFilter, Kind, brief_held, event_type_number, event_types, inspect,
+    BackendInfo, DbConnection, HeldFilter, event_type_number, event_types, inspect, list_held_brief,
 };
 
 /// Rows are stamped by the clocks of several machines.
@@ -40,12 +40,16 @@ pub fn verify(file: &Path, as_json: bool) -> Result {
     }
 }
 
-fn check_claims(tx: &mut DbConnection, consumer: &str, kind: &Kind) -> QueryResult<[Finding; 3]> {
+fn check_claims(
+    tx: &mut DbConnection,
+    consumer: &str,
+    kind: &BackendInfo,
+) -> QueryResult<[Finding; 3]> {
     let numbers = event_types(tx, consumer)?.into_iter();
     let numbers = numbers.map(|name| event_type_number(consumer, &name).to_string());
     // SQL has no empty list.
     let types = numbers.chain(["NULL".to_owned()]).collect::<Vec<_>>().join(", ");
-    let limit = tx.database().now()? + MAX_CLOCK_SKEW;
+    let limit = tx.backend().now()? + MAX_CLOCK_SKEW;
     let time = limit.format("'%F %T'").to_string();
     let micros = limit.and_utc().timestamp_micros().to_string();
     let claim_time = if kind.has_time_types { &time } else { &micros };
@@ -68,7 +72,7 @@ fn check_held(tx: &mut DbConnection, consumer: &str) -> QueryResult<[Finding; 3]
     let (mut unscheduled, mut miscounted, mut orphaned) = (0, 0, 0);
     let mut filter = HeldFilter::default();
     loop {
-        let page = brief_held(tx, consumer, &filter, PAGE_ROWS)?;
+        let page = list_held_brief(tx, consumer, &filter, PAGE_ROWS)?;
         let Some(last) = page.last() else { break };
         filter.after_id = Some(last.id);
         for held in page {

@@ -135,7 +135,7 @@ impl Client {
     /// Clones the client with a separate connection pool. A connection is driven by the thread that
     /// opened it, so a shared connection would hang if that thread blocked.
     pub fn with_own_connections(&self) -> Self {
-        Self { connections: self.connections.anew(), ..self.clone() }
+        Self { connections: self.connections.separate_pool(), ..self.clone() }
     }
 
     /// SendMessage: returns the message id.

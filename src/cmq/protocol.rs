@@ -152,7 +152,6 @@ fn any_text<'de, D: Deserializer<'de>>(deserializer: D) -> Result<String, D::Err
 #[serde(rename_all = "camelCase")]
 pub struct DeleteFailure {
     #[serde(default, deserialize_with = "lenient_number")]
-    /// The handle's own error text.
     pub code: i64,
     #[serde(default, alias = "Message", deserialize_with = "any_text")]
     pub message: String,

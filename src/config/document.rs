@@ -118,7 +118,7 @@ impl<'t> Document<'t> {
     /// Reports the remaining keys as unknown.
     pub fn finish(&mut self) {
         for key in self.values.keys() {
-            let reason = format!("unknown key; valid keys are {}", self.known.join(", "));
+            let reason = format!("unknown key, expected one of {}", self.known.join(", "));
             self.problems.push(Problem::new(key.as_str(), reason));
         }
     }

@@ -194,7 +194,7 @@ mod tests {
             (
                 "consumer",
                 "customer",
-                "app.toml:2: customer: unknown key; valid keys are consumer, ",
+                "app.toml:2: customer: unknown key, expected one of consumer, ",
             ),
         ] {
             let error = parse(&VALID.replace(from, to)).unwrap_err();

@@ -28,8 +28,7 @@ pub enum Fault {
     /// No response.
     Silence,
     /// The connection is reset before the response body.
-    // RENAME LoseAnswer LoseResponse
-    LoseAnswer,
+    LoseResponse,
     /// The connection is reset halfway through the response body.
     Truncate,
     /// The response arrives byte by byte at this interval.
@@ -38,7 +37,7 @@ pub enum Fault {
 
 impl Fault {
     pub(super) fn executes_request(&self) -> bool {
-        matches!(self, Self::LoseAnswer | Self::Truncate | Self::Drip(_))
+        matches!(self, Self::LoseResponse | Self::Truncate | Self::Drip(_))
     }
 }
 
@@ -84,7 +83,7 @@ pub(super) async fn respond(fault: Fault, response: String) -> HttpResponse {
             tokio::time::sleep(MAX_SILENCE).await;
             HttpResponse::Ok().finish()
         }
-        Fault::LoseAnswer => reset_after(String::new()),
+        Fault::LoseResponse => reset_after(String::new()),
         Fault::Truncate => reset_after(response[..response.len() / 2].to_owned()),
         Fault::Drip(pause) => {
             let bytes = stream::iter(response.into_bytes()).then(move |byte| async move {

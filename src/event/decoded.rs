@@ -16,8 +16,7 @@ pub const MAX_EVENT_TYPE_BYTES: usize = 255;
 
 /// An event that owns its data. Appliers get a borrowed view of it, `hapax::Event`.
 #[derive(Debug, Clone, PartialEq, Eq)]
-// RENAME Event DecodedEvent
-pub struct Event {
+pub struct DecodedEvent {
     /// The idempotency key: compared byte by byte, 1 to 512 bytes.
     pub id: String,
     /// Selects the applier, 1 to 255 bytes.
@@ -34,7 +33,7 @@ pub struct Event {
     pub time_zone: Zone,
 }
 
-impl Event {
+impl DecodedEvent {
     /// The digests under which a copy of this event may have been claimed: the current one, and
     /// those from before each field was appended to `envelope.ignore`.
     pub fn digests(&self) -> impl Iterator<Item = Digest> {

@@ -35,8 +35,7 @@ pub enum Node<'a> {
 }
 
 impl<'a> Json<'a> {
-    // RENAME member field
-    pub fn member(&self, key: &str) -> Option<&Json<'a>> {
+    pub fn field(&self, key: &str) -> Option<&Json<'a>> {
         match &self.node {
             Node::Object(members) => members.iter().find(|(k, _)| k == key).map(|(_, v)| v),
             _ => None,
@@ -196,12 +195,12 @@ mod tests {
     #[test]
     fn values_keep_their_source_text() {
         let json = parse(r#" {"a": [1.50, "x\u00e9"], "b": null} "#).unwrap();
-        let a = json.member("a").unwrap();
+        let a = json.field("a").unwrap();
         assert_eq!(a.text, r#"[1.50, "x\u00e9"]"#);
         assert_eq!(a.element(0).unwrap().node, Node::Number("1.50"));
         assert_eq!(a.element(1).unwrap().as_str(), Some("xé"));
-        assert_eq!(json.member("b").unwrap().node, Node::Null);
-        assert_eq!(json.member("c"), None);
+        assert_eq!(json.field("b").unwrap().node, Node::Null);
+        assert_eq!(json.field("c"), None);
     }
 
     #[test]

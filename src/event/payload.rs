@@ -16,7 +16,7 @@ pub struct Payload {
 
 impl Payload {
     pub fn new(text: &str) -> Result<Self, Malformed> {
-        let data = json::parse(text)?.member("data_base64").and_then(|encoded| {
+        let data = json::parse(text)?.field("data_base64").and_then(|encoded| {
             String::from_utf8(BASE64_STANDARD.decode(encoded.as_str()?).ok()?).ok()
         });
         Ok(Self { text: text.into(), data: data.map(Into::into) })
@@ -47,7 +47,7 @@ impl Payload {
     pub fn fields(&self) -> Json<'_> {
         let mut payload = self.json();
         if let Some(Json { node: Node::Object(mut decoded), .. }) = self.data() {
-            decoded.retain(|(name, _)| payload.member(name).is_none());
+            decoded.retain(|(name, _)| payload.field(name).is_none());
             if let Node::Object(own) = &mut payload.node {
                 own.append(&mut decoded);
             }

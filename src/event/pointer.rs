@@ -24,8 +24,7 @@ pub struct Pointer {
 pub struct PointerError(String);
 
 /// Appends an escaped field name to the pointer `parent`.
-// RENAME below child_pointer
-pub fn below(parent: &str, field: &str) -> String {
+pub fn child_pointer(parent: &str, field: &str) -> String {
     format!("{parent}/{}", field.replace('~', "~0").replace('/', "~1"))
 }
 
@@ -81,7 +80,7 @@ impl Pointer {
     }
 
     pub(super) fn child(&self, token: &str) -> Self {
-        below(&self.text, token).parse().expect("the token is escaped")
+        child_pointer(&self.text, token).parse().expect("the token is escaped")
     }
 
     /// This pointer relative to `parent`, if it leads to or into `parent`.
@@ -95,7 +94,7 @@ const ANY: &str = "*";
 fn step<'j, 'a>(json: &'j Json<'a>, token: &str) -> Option<&'j Json<'a>> {
     match json.node {
         Node::Array(_) => json.element(array_index(token)?),
-        _ => json.member(token),
+        _ => json.field(token),
     }
 }
 

@@ -6,7 +6,7 @@ use std::str::FromStr;
 use chrono::{DateTime, SubsecRound, Utc};
 use serde::Deserialize;
 
-use super::decoded::Event;
+use super::decoded::DecodedEvent;
 use super::malformed::Malformed;
 use crate::support::bounded::Integer;
 
@@ -82,7 +82,7 @@ pub fn parse_time(text: &str) -> Result<DateTime<Utc>, chrono::ParseError> {
 
 impl EventTimeSource {
     /// The event's time, truncated to microseconds like a database timestamp.
-    pub fn time_of(self, event: &Event) -> Result<DateTime<Utc>, Malformed> {
+    pub fn time_of(self, event: &DecodedEvent) -> Result<DateTime<Utc>, Malformed> {
         let time = match self {
             Self::OccurredAt => event.occurred_at.ok_or_else(|| {
                 Malformed::new("the event has no occurred_at, which retention.event_time requires")

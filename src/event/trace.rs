@@ -43,8 +43,7 @@ impl fmt::Display for TraceParent {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-// RENAME SpanPlace SpanIds
-pub struct SpanPlace {
+pub struct SpanIds {
     pub trace: u128,
     pub span: u64,
     pub parent: Option<u64>,
@@ -66,7 +65,7 @@ impl Tracing {
 
     /// The span for applying an event, or `None` if it is not sampled. An event with a parent
     /// continues that trace and follows its sampling decision.
-    pub fn of_event(&self, event_id: &str, parent: Option<TraceParent>) -> Option<SpanPlace> {
+    pub fn of_event(&self, event_id: &str, parent: Option<TraceParent>) -> Option<SpanIds> {
         if parent.is_some_and(|parent| !parent.is_recorded) {
             return None;
         }
@@ -75,13 +74,11 @@ impl Tracing {
         let number = |from: usize| u64::from_be_bytes(std::array::from_fn(|at| hash[from + at]));
         let span = number(0);
         match parent {
-            Some(parent) => {
-                Some(SpanPlace { trace: parent.trace, span, parent: Some(parent.span) })
-            }
+            Some(parent) => Some(SpanIds { trace: parent.trace, span, parent: Some(parent.span) }),
             None => {
                 let is_recorded = number(8) as f64 / u64::MAX as f64 <= self.sampling;
                 let trace = u128::from(number(8)) << 64 | u128::from(number(16));
-                is_recorded.then_some(SpanPlace { trace, span, parent: None })
+                is_recorded.then_some(SpanIds { trace, span, parent: None })
             }
         }
     }
@@ -92,10 +89,10 @@ impl Tracing {
         event_id: &str,
         parent: Option<TraceParent>,
         key: &[u8; 16],
-    ) -> Option<SpanPlace> {
+    ) -> Option<SpanIds> {
         let of_event = self.of_event(event_id, parent)?;
         let span = u64::from_be_bytes(std::array::from_fn(|at| key[at]));
-        Some(SpanPlace { trace: of_event.trace, span, parent: Some(of_event.span) })
+        Some(SpanIds { trace: of_event.trace, span, parent: Some(of_event.span) })
     }
 }
 

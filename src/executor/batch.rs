@@ -5,11 +5,11 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use super::batch_executor::BatchExecutor;
-use super::failure::{Reasoned, Rollback, database_failure};
+use super::failure::{EventOutcome, Rollback, database_failure};
 use super::input::{Candidate, KeyedCandidate};
 use super::transaction::Transaction;
 use crate::outcome::{HoldReason, Verdict};
-use crate::store::{Aborted, Frame, NotCommitted, TransactionError};
+use crate::store::{Aborted, NotCommitted, TransactionError, TxContext};
 use crate::support::failpoint::{FailPoint, reach};
 use crate::support::panic_text;
 
@@ -22,9 +22,9 @@ pub fn apply_batch(
     executor: &BatchExecutor,
     batch: &[Candidate<'_>],
     time_limit: Duration,
-) -> Vec<Reasoned> {
+) -> Vec<EventOutcome> {
     let deadline = Instant::now() + time_limit;
-    let mut verdicts: Vec<Option<Reasoned>> = vec![None; batch.len()];
+    let mut verdicts: Vec<Option<EventOutcome>> = vec![None; batch.len()];
     loop {
         let pending: Vec<usize> =
             (0..batch.len()).filter(|index| verdicts[*index].is_none()).collect();
@@ -33,7 +33,8 @@ pub fn apply_batch(
         }
         let candidates: Vec<Candidate<'_>> = pending.iter().map(|index| batch[*index]).collect();
         let is_alone = candidates.len() == 1;
-        let outcomes: Vec<Option<Reasoned>> = match try_batch(executor, &candidates, time_limit) {
+        let outcomes: Vec<Option<EventOutcome>> = match try_batch(executor, &candidates, time_limit)
+        {
             Ok(outcomes) => outcomes.into_iter().map(Some).collect(),
             Err(Rollback::Events(failed)) => {
                 let rest = failed.outcome_for_rest(Instant::now() > deadline);
@@ -45,9 +46,9 @@ pub fn apply_batch(
             Err(Rollback::Batch((verdict, reason))) => {
                 let verdict = match verdict {
                     // Another attempt could repeat the event's effect.
-                    Verdict::Doubtful if is_alone => Verdict::Held(HoldReason::Unclear),
+                    Verdict::InDoubt if is_alone => Verdict::Held(HoldReason::Unclear),
                     // Any event in the batch could have caused the failure.
-                    Verdict::Held(_) | Verdict::Failed if !is_alone => Verdict::Later,
+                    Verdict::Held(_) | Verdict::Failed if !is_alone => Verdict::Transient,
                     verdict => verdict,
                 };
                 vec![Some((verdict, reason)); candidates.len()]
@@ -63,14 +64,14 @@ fn try_batch<'a>(
     executor: &BatchExecutor,
     batch: &[Candidate<'a>],
     time_limit: Duration,
-) -> Result<Vec<Reasoned>, Rollback<'a>> {
+) -> Result<Vec<EventOutcome>, Rollback<'a>> {
     let distinct = KeyedCandidate::first_per_id(&executor.consumer, batch);
-    let mut frame = Frame::new(time_limit);
+    let mut frame = TxContext::new(time_limit);
     frame.claims = distinct.iter().map(|keyed| keyed.key).collect();
     frame.number = rand::random();
-    frame.expects_known = executor.saw_duplicates.load(Ordering::Relaxed);
+    frame.expects_duplicates = executor.saw_duplicates.load(Ordering::Relaxed);
     let policy = executor.policy().map_err(|error| match error {
-        TransactionError::Store(error) => (Verdict::Down, error.to_string()),
+        TransactionError::Store(error) => (Verdict::Unavailable, error.to_string()),
         TransactionError::Database(error) => database_failure(&error),
     })?;
     let transaction = Transaction { executor, policy };
@@ -81,7 +82,7 @@ fn try_batch<'a>(
     });
     let verdict = match catch_unwind(attempt) {
         Ok(Ok(Ok(_))) if reach(FailPoint::AfterCommit) => {
-            (Verdict::Later, "a drill simulated a lost commit response".to_owned())
+            (Verdict::Transient, "a drill simulated a lost commit response".to_owned())
         }
         Ok(Ok(Ok((verdicts, outgoing)))) => {
             executor.outbox.committed(outgoing);
@@ -89,15 +90,15 @@ fn try_batch<'a>(
         }
         Ok(Ok(Err(Aborted::Refused(rollback)))) => return Err(rollback),
         Ok(Ok(Err(Aborted::Database(error))))
-            if NotCommitted::RulesChanged.is_in(&error.error) && executor.reload_policy() =>
+            if NotCommitted::RetentionChanged.matches(&error.error) && executor.reload_policy() =>
         {
             return try_batch(executor, batch, time_limit);
         }
         Ok(Ok(Err(Aborted::Database(error)))) => database_failure(&error),
-        Ok(Err(error)) => (Verdict::Down, error.to_string()),
+        Ok(Err(error)) => (Verdict::Unavailable, error.to_string()),
         Err(panic) => {
             let reason = format!("the applier panicked: {}", panic_text(panic.as_ref()));
-            (Verdict::Later, reason)
+            (Verdict::Transient, reason)
         }
     };
     Err(verdict.into())

@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use crate::applier::{AnyApplier, Registry};
 use crate::config::Config;
 use crate::outbox::OutboxWriter;
-use crate::store::{RetentionPolicy, Store, TransactionError, agree_on_rules};
+use crate::store::{RetentionPolicy, Store, TransactionError, sync_retention_policy};
 
 /// Applies the events of one type.
 pub struct BatchExecutor {
@@ -50,7 +50,7 @@ impl BatchExecutor {
         if let Some(policy) = &*cached {
             return Ok(policy.clone());
         }
-        let policy = agree_on_rules(&self.store, &self.consumer, &self.event_type, None)?;
+        let policy = sync_retention_policy(&self.store, &self.consumer, &self.event_type, None)?;
         Ok(cached.insert(policy).clone())
     }
 

@@ -5,12 +5,13 @@ use std::time::Duration;
 
 use chrono::NaiveDateTime;
 
-use super::failure::Reasoned;
+use super::failure::EventOutcome;
 use super::input::Candidate;
-use crate::event::{Digest, Event, EventTimeSource, Payload, hex};
+use crate::event::{DecodedEvent, Digest, EventTimeSource, Payload, hex};
 use crate::outcome::{HoldReason, Verdict};
 use crate::store::{
-    DbConnection, EventKey, Frame, HASH_BYTES, Hash, KnownClaim, NewClaim, claim, event_type_number,
+    DbConnection, EventKey, HASH_BYTES, Hash, KnownClaim, NewClaim, TxContext, claim,
+    event_type_number,
 };
 
 const CLAIMED_SINCE_HELD: &str = "the event has been claimed since it was held; run `hapax held \
@@ -18,14 +19,14 @@ const CLAIMED_SINCE_HELD: &str = "the event has been claimed since it was held; 
 
 /// Builds a claim without an event time. Such a claim is never purged.
 pub fn new_claim<'a>(
-    event: &Event,
+    event: &DecodedEvent,
     key: EventKey,
     event_type: i32,
     message_id: &'a str,
 ) -> NewClaim<'a> {
     NewClaim {
         key,
-        digest: key.seal(&event.digest.0),
+        digest: key.mask_digest(&event.digest.0),
         event_type,
         message_id,
         occurred_at: event.occurred_at.map(|time| time.naive_utc()),
@@ -42,17 +43,17 @@ pub fn new_claim<'a>(
 pub fn claim_in_doubt(
     tx: &mut DbConnection,
     consumer: &str,
-    event: &Event,
+    event: &DecodedEvent,
     message_id: &str,
     now: NaiveDateTime,
 ) -> diesel::QueryResult<()> {
     let key = EventKey::new(consumer, &event.id);
     let event_type = event_type_number(consumer, &event.event_type);
     let new = NewClaim { processed_at: Some(now), ..new_claim(event, key, event_type, message_id) };
-    let frame = Frame::new(Duration::ZERO);
+    let frame = TxContext::new(Duration::ZERO);
     claim(tx, &[new], &frame)?;
     // From here on, the held message records that the event is in doubt.
-    tx.database().forget_mark(&key, &frame)
+    tx.backend().clear_in_doubt_mark(&key, &frame)
 }
 
 /// Classifies each event as applied, duplicate, conflicting or in doubt. The first occurrence
@@ -62,13 +63,14 @@ pub(super) fn deduplicate(
     batch: &[Candidate<'_>],
     mut known: HashMap<EventKey, KnownClaim>,
     source: Option<EventTimeSource>,
-) -> Vec<Reasoned> {
+) -> Vec<EventOutcome> {
     let verdict = |candidate: &Candidate<'_>| {
         let event = candidate.event;
         let key = candidate.key(consumer);
         let time = source.and_then(|source| source.time_of(event).ok());
         let event_time = time.map(|time| time.naive_utc());
-        let claim = KnownClaim { digest: key.seal(&event.digest.0), event_time, is_unclear: false };
+        let claim =
+            KnownClaim { digest: key.mask_digest(&event.digest.0), event_time, is_in_doubt: false };
         match known.get(&key) {
             None => {
                 known.insert(key, claim);
@@ -80,14 +82,14 @@ pub(super) fn deduplicate(
             // The operator's confirmation does not cover this newer claim: a duplicate may have
             // been applied, or another attempt may have committed partway.
             Some(found)
-                if candidate.is_doubtful
-                    && !found.is_unclear
+                if candidate.is_in_doubt
+                    && !found.is_in_doubt
                     && candidate.held.is_some_and(|held| held.was_not_applied) =>
             {
-                (Verdict::Later, CLAIMED_SINCE_HELD.to_owned())
+                (Verdict::Transient, CLAIMED_SINCE_HELD.to_owned())
             }
-            Some(found) if found.is_unclear || candidate.is_doubtful => {
-                let advice = match candidate.again {
+            Some(found) if found.is_in_doubt || candidate.is_in_doubt => {
+                let advice = match candidate.reapply {
                     None => "then run `hapax held retry --not-applied` or `hapax held discard`",
                     Some(_) => "and if it did not, reapply it with a different note",
                 };
@@ -104,8 +106,14 @@ pub(super) fn deduplicate(
 }
 
 /// Whether the event has the same time, type and payload as the existing claim.
-fn is_duplicate(key: &EventKey, event: &Event, claim: &KnownClaim, known: &KnownClaim) -> bool {
-    differing_times(claim, known).is_none() && is_of(event, &key.open(known.digest))
+fn is_duplicate(
+    key: &EventKey,
+    event: &DecodedEvent,
+    claim: &KnownClaim,
+    known: &KnownClaim,
+) -> bool {
+    differing_times(claim, known).is_none()
+        && matches_digest(event, &key.unmask_digest(known.digest))
 }
 
 /// The new and the stored event time, if both are known and they differ.
@@ -118,8 +126,7 @@ fn differing_times(
 
 /// Whether a claim's unsealed digest matches the event's type and payload. Before schema version 3,
 /// the digest also covered the event time if that time was fixed for the event id.
-// RENAME is_of matches_digest
-pub fn is_of(event: &Event, claimed: &Hash) -> bool {
+pub fn matches_digest(event: &DecodedEvent, claimed: &Hash) -> bool {
     event.digests().any(|digest| {
         let is_with_time = |time| digest.with_time(time).0.starts_with(claimed);
         digest.0.starts_with(claimed) || event.occurred_at.is_some_and(is_with_time)
@@ -127,7 +134,7 @@ pub fn is_of(event: &Event, claimed: &Hash) -> bool {
 }
 
 /// Whether the event's payload equals an operator's corrected payload.
-pub fn has_payload(event: &Event, corrected: &str) -> bool {
+pub fn has_payload(event: &DecodedEvent, corrected: &str) -> bool {
     let ignored = event.ignored_fields.as_deref().unwrap_or_default();
     let digest =
         |payload: Payload| Digest::without(ignored, &event.event_type, &payload.json()).ok();
@@ -135,12 +142,17 @@ pub fn has_payload(event: &Event, corrected: &str) -> bool {
 }
 
 /// Describes a conflict. One digest covers both type and payload, so they are reported together.
-fn conflict(key: &EventKey, event: &Event, claim: &KnownClaim, known: &KnownClaim) -> Reasoned {
-    let applied = key.open(known.digest);
+fn conflict(
+    key: &EventKey,
+    event: &DecodedEvent,
+    claim: &KnownClaim,
+    known: &KnownClaim,
+) -> EventOutcome {
+    let applied = key.unmask_digest(known.digest);
     let digests = format!("was {}, now {}", short_digest(&applied), short_digest(&event.digest.0));
     let difference = match differing_times(claim, known) {
         None => format!("type or payload (digest {digests})"),
-        Some((new, stored)) if is_of(event, &applied) => {
+        Some((new, stored)) if matches_digest(event, &applied) => {
             format!("event time (was {stored}, now {new} UTC)")
         }
         Some((new, stored)) => {

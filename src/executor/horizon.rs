@@ -4,7 +4,7 @@ use super::failure::{FailedEvents, Rollback, fail_batch};
 use super::input::KeyedCandidate;
 use crate::event::EventTimeSource;
 use crate::outcome::{HoldReason, Verdict};
-use crate::store::{Abort, DatedClaim, Frame, NewClaim, RetentionPolicy};
+use crate::store::{Abort, DatedClaim, NewClaim, RetentionPolicy, TxContext};
 
 /// An event that this transaction has claimed.
 pub(super) type Fresh<'a, 'b> = (&'b KeyedCandidate<'a>, &'b NewClaim<'a>);
@@ -18,7 +18,7 @@ pub(super) fn time_source<'a>(
             "this version of hapax does not support the retention event_time {text:?} that is \
              stored for this event type; upgrade hapax"
         );
-        fail_batch((Verdict::Later, reason))
+        fail_batch((Verdict::Transient, reason))
     };
     text.parse().map(Some).map_err(unknown)
 }
@@ -29,7 +29,7 @@ pub(super) fn time_source<'a>(
 /// before it deletes claims, so a claim that succeeded only because of a purge sees the new horizon
 /// there. A check before claiming could see the old horizon and then miss the purged row.
 pub(super) fn enforce_horizon<'a>(
-    frame: &mut Frame,
+    frame: &mut TxContext,
     policy: &RetentionPolicy,
     fresh: &[Fresh<'a, '_>],
 ) -> Result<(), Abort<Rollback<'a>>> {

@@ -3,41 +3,39 @@
 use std::collections::HashSet;
 
 use crate::applier::RawEvent;
-use crate::event::{Event, Payload};
+use crate::event::{DecodedEvent, Payload};
 use crate::outbox::Emissions;
 use crate::store::{EventKey, HeldMessage, Operator};
 
 /// An event submitted to the executor.
 #[derive(Clone, Copy)]
 pub struct Candidate<'a> {
-    pub event: &'a Event,
+    pub event: &'a DecodedEvent,
     pub queue: &'a str,
     pub message_id: &'a str,
     /// The raw message body, used to recognize a message that an operator has discarded.
     pub body: &'a [u8],
     /// Set if the event was read from `held_message`.
-    pub held: Option<Held<'a>>,
+    pub held: Option<HeldSource<'a>>,
     /// Whether an earlier transaction for this event ended before hapax could commit it. If so, the
     /// event's claim does not prove that the event took effect.
-    // RENAME is_doubtful is_in_doubt
-    pub is_doubtful: bool,
+    pub is_in_doubt: bool,
     /// Set if an operator is reapplying the event, which creates an additional claim.
-    // RENAME again reapply
-    pub again: Option<ReapplyRequest<'a>>,
+    pub reapply: Option<ReapplyRequest<'a>>,
 }
 
 impl<'a> Candidate<'a> {
     /// A newly received event without operator overrides.
-    pub fn new(event: &'a Event, queue: &'a str, message_id: &'a str) -> Self {
+    pub fn new(event: &'a DecodedEvent, queue: &'a str, message_id: &'a str) -> Self {
         let body = &[];
-        Self { event, queue, message_id, body, held: None, is_doubtful: false, again: None }
+        Self { event, queue, message_id, body, held: None, is_in_doubt: false, reapply: None }
     }
 
     pub(super) fn key(&self, consumer: &str) -> EventKey {
-        match self.again {
+        match self.reapply {
             None => EventKey::new(consumer, &self.event.id),
             Some(ReapplyRequest { operator, .. }) => {
-                EventKey::again(consumer, &self.event.id, operator.note)
+                EventKey::for_reapply(consumer, &self.event.id, operator.note)
             }
         }
     }
@@ -67,8 +65,7 @@ pub struct ReapplyRequest<'a> {
 /// The held message that an event was read from. The transaction that applies the event also
 /// deletes this row.
 #[derive(Clone, Copy)]
-// RENAME Held HeldSource
-pub struct Held<'a> {
+pub struct HeldSource<'a> {
     pub message: &'a HeldMessage,
     /// Whether an operator has confirmed that the event did not take effect.
     pub was_not_applied: bool,
@@ -79,8 +76,7 @@ pub struct Held<'a> {
 #[derive(Clone, Copy)]
 pub struct Correction<'a> {
     pub payload: &'a Payload,
-    // RENAME person operator
-    pub person: Operator<'a>,
+    pub operator: Operator<'a>,
 }
 
 /// A candidate and its claim key.

@@ -2,13 +2,14 @@
 
 use super::batch_executor::BatchExecutor;
 use super::dedup::has_payload;
-use super::failure::{FailedEvents, Reasoned, Rollback, fail_batch};
-use super::input::{Candidate, Correction, Held, KeyedCandidate, ReapplyRequest};
-use crate::event::{Digest, Event};
+use super::failure::{EventOutcome, FailedEvents, Rollback, fail_batch};
+use super::input::{Candidate, Correction, HeldSource, KeyedCandidate, ReapplyRequest};
+use crate::event::{DecodedEvent, Digest};
 use crate::outcome::{HoldReason, Verdict};
 use crate::store::{
-    Abort, Action, DbConnection, Decision, Frame, HeldDecision, Locked, decide, decisions,
-    deeds_with, forget_claim, lock, lock_event_type, record_audit, release,
+    Abort, AuditAction, DbConnection, Decision, HeldDecision, LockedHeld, TxContext, decisions,
+    delete_held, find_audit_entries, lock_event_type, lock_held, record_audit, resolve_held,
+    revoke_claim,
 };
 
 /// The error for reapplying an event that still has messages in the outbox.
@@ -18,17 +19,17 @@ pub const HAS_UNSENT_MESSAGES: &str = "the event has unsent outbox messages; wai
 /// Deletes the claims of in-doubt events that an operator has confirmed were not applied.
 pub(super) fn delete_in_doubt_claims<'a>(
     tx: &mut DbConnection,
-    frame: &Frame,
+    frame: &TxContext,
     distinct: &[KeyedCandidate<'a>],
 ) -> Result<(), Abort<Rollback<'a>>> {
     for KeyedCandidate { key, candidate, .. } in distinct {
-        let Some(Held { message, was_not_applied: true, .. }) = candidate.held else {
+        let Some(HeldSource { message, was_not_applied: true, .. }) = candidate.held else {
             continue;
         };
         // Delete only an in-doubt claim, and only while the message is still held.
-        match lock(tx, &[message])?.reason(message) {
+        match lock_held(tx, &[message])?.reason(message) {
             Some(reason) if reason == HoldReason::Unclear.as_str() => {
-                forget_claim(tx, key, message.last_held_at, frame)?;
+                revoke_claim(tx, key, message.last_held_at, frame)?;
             }
             Some(_) => {}
             None => return Err(fail_batch((Verdict::Duplicate, String::new()))),
@@ -42,17 +43,17 @@ pub(super) fn delete_in_doubt_claims<'a>(
 pub(super) fn record_reapply<'a>(
     tx: &mut DbConnection,
     executor: &BatchExecutor,
-    event: &Event,
+    event: &DecodedEvent,
     ReapplyRequest { operator, seen_count }: ReapplyRequest<'_>,
 ) -> Result<(), Abort<Rollback<'a>>> {
     let BatchExecutor { consumer, event_type, .. } = executor;
     lock_event_type(tx, consumer, event_type)?;
-    let before = deeds_with(tx, consumer, Action::AppliedAgain, &event.id)?.len();
+    let before = find_audit_entries(tx, consumer, AuditAction::Reapplied, &event.id)?.len();
     if seen_count.is_some_and(|seen_count| seen_count != before) {
         let reason = "the event was reapplied after you inspected it; inspect it again".to_owned();
-        return Err(fail_batch((Verdict::Later, reason)));
+        return Err(fail_batch((Verdict::Transient, reason)));
     }
-    Ok(record_audit(tx, consumer, operator, Action::AppliedAgain, &event.id)?)
+    Ok(record_audit(tx, consumer, operator, AuditAction::Reapplied, &event.id)?)
 }
 
 /// Locks the batch's held messages, and fails those whose hold reason changed after they were read:
@@ -60,10 +61,10 @@ pub(super) fn record_reapply<'a>(
 pub(super) fn lock_unchanged<'a>(
     tx: &mut DbConnection,
     batch: &[Candidate<'a>],
-) -> Result<Locked, Abort<Rollback<'a>>> {
+) -> Result<LockedHeld, Abort<Rollback<'a>>> {
     let held = batch.iter().filter_map(|candidate| candidate.held);
-    let locked = lock(tx, &held.map(|held| held.message).collect::<Vec<_>>())?;
-    let has_changed = |held: Held<'_>| {
+    let locked = lock_held(tx, &held.map(|held| held.message).collect::<Vec<_>>())?;
+    let has_changed = |held: HeldSource<'_>| {
         let reason = locked.reason(held.message);
         held.correction.is_none() && reason.is_some_and(|reason| reason != held.message.reason)
     };
@@ -85,22 +86,22 @@ pub(super) fn release_held(
     tx: &mut DbConnection,
     consumer: &str,
     batch: &[Candidate<'_>],
-    verdicts: &[Reasoned],
-    locked: &Locked,
+    verdicts: &[EventOutcome],
+    locked: &LockedHeld,
 ) -> diesel::QueryResult<()> {
     let mut settled = Vec::new();
     for (candidate, (verdict, _)) in batch.iter().zip(verdicts) {
-        let Some(Held { message, correction, .. }) = candidate.held else { continue };
+        let Some(HeldSource { message, correction, .. }) = candidate.held else { continue };
         match (verdict, correction) {
-            (Verdict::Applied, Some(Correction { payload, person })) => {
+            (Verdict::Applied, Some(Correction { payload, operator: person })) => {
                 let decision = Decision::Corrected(payload.as_str());
-                decide(tx, consumer, message, person, decision)?;
+                resolve_held(tx, consumer, message, person, decision)?;
             }
             (Verdict::Applied | Verdict::Duplicate, _) => settled.push(message),
             _ => {}
         }
     }
-    release(tx, consumer, &settled, locked)
+    delete_held(tx, consumer, &settled, locked)
 }
 
 /// Whether an operator has applied this payload as a correction, or discarded this exact body.
@@ -113,7 +114,7 @@ pub(super) fn was_decided(
     let is_match = |record: HeldDecision| match record.payload.as_deref() {
         Some(payload) => has_payload(event, payload),
         None => {
-            record.decision == Decision::Dismissed.as_str()
+            record.decision == Decision::Discarded.as_str()
                 && record.body_digest == Digest::of_bytes(body).0
         }
     };

@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 
 use super::batch_executor::BatchExecutor;
 use super::dedup::{deduplicate, new_claim};
-use super::failure::{FailedEvents, Reasoned, Rollback, classify, fail_batch, fail_event};
+use super::failure::{EventOutcome, FailedEvents, Rollback, classify, fail_batch, fail_event};
 use super::horizon::{Fresh, enforce_horizon, time_source};
 use super::input::{Candidate, KeyedCandidate};
 use super::overrides::{
@@ -17,8 +17,8 @@ use crate::event::{EventTimeSource, Malformed};
 use crate::outbox::{Emissions, OutboxBatch};
 use crate::outcome::{HoldReason, Verdict};
 use crate::store::{
-    Abort, Claim, DbConnection, ErrorClass, Failure, Frame, Hash, NewClaim, NotCommitted,
-    RetentionPolicy, claim, event_type_number, keep_payloads, outgoing_by_key, still_open,
+    Abort, Claim, DbConnection, ErrorClass, Failure, Hash, NewClaim, NotCommitted, RetentionPolicy,
+    TxContext, claim, ensure_transaction_open, event_type_number, outgoing_by_key, store_payloads,
 };
 use crate::support::failpoint::{FailPoint, reach};
 
@@ -32,10 +32,10 @@ impl Transaction<'_> {
     pub(super) fn run<'a>(
         &self,
         tx: &mut DbConnection,
-        frame: &mut Frame,
+        frame: &mut TxContext,
         batch: &[Candidate<'a>],
         distinct: &[KeyedCandidate<'a>],
-    ) -> Result<(Vec<Reasoned>, OutboxBatch), Abort<Rollback<'a>>> {
+    ) -> Result<(Vec<EventOutcome>, OutboxBatch), Abort<Rollback<'a>>> {
         let source = time_source(&self.policy)?;
         delete_in_doubt_claims(tx, frame, distinct)?;
         let claims = self.claims(distinct, source)?;
@@ -47,7 +47,7 @@ impl Transaction<'_> {
                 Claim::Known(found) => drop(known.insert(keyed.key, found)),
                 Claim::Fresh => fresh.push((keyed, claim)),
                 // A purge deleted the claim between the insert and the lookup. Start over.
-                Claim::Vanished => return Err(NotCommitted::RulesChanged.into_error().into()),
+                Claim::Vanished => return Err(NotCommitted::RetentionChanged.into_error().into()),
             }
         }
         self.executor.saw_duplicates.store(!known.is_empty(), Ordering::Relaxed);
@@ -56,7 +56,7 @@ impl Transaction<'_> {
         let mut verdicts = deduplicate(&self.executor.consumer, batch, known, source);
         for (candidate, (verdict, _)) in batch.iter().zip(&mut verdicts) {
             if *verdict == Verdict::Held(HoldReason::Conflict)
-                && candidate.again.is_none()
+                && candidate.reapply.is_none()
                 && was_decided(tx, &self.executor.consumer, candidate)?
             {
                 *verdict = Verdict::Duplicate;
@@ -65,7 +65,7 @@ impl Transaction<'_> {
         let locked = lock_unchanged(tx, batch)?;
         release_held(tx, &self.executor.consumer, batch, &verdicts, &locked)?;
         for (candidate, (verdict, _)) in batch.iter().zip(&verdicts) {
-            if let (Some(request), Verdict::Applied) = (candidate.again, verdict) {
+            if let (Some(request), Verdict::Applied) = (candidate.reapply, verdict) {
                 record_reapply(tx, self.executor, candidate.event, request)?;
             }
         }
@@ -84,7 +84,7 @@ impl Transaction<'_> {
             let event = candidate.event;
             // An operator may force an event that is older than the horizon, so such a claim gets
             // no event time and is never purged.
-            let is_override = candidate.again.is_some()
+            let is_override = candidate.reapply.is_some()
                 || candidate.held.is_some_and(|held| held.was_not_applied);
             let source = source.filter(|_| !is_override);
             let event_time = source.map(|source| source.time_of(event)).transpose();
@@ -109,14 +109,14 @@ impl Transaction<'_> {
             fresh.iter().map(|(keyed, _)| keyed.candidate.raw_event(&emissions)).collect();
         if self.executor.keeps_payloads {
             let keys = fresh.iter().map(|(keyed, _)| keyed.key);
-            keep_payloads(tx, keys.zip(events.iter().map(|event| event.payload.as_str())))?;
+            store_payloads(tx, keys.zip(events.iter().map(|event| event.payload.as_str())))?;
         }
         let event_at = |event: usize| fresh[event].0.candidate.event;
         let applied = match self.executor.applier.apply(tx, &events) {
             Err(Error { cause: Cause::Database(error), .. }) => return Err(error.into()),
             applied => applied,
         };
-        let is_in_doubt = |failure: &&Failure| failure.class == ErrorClass::Ended;
+        let is_in_doubt = |failure: &&Failure| failure.class == ErrorClass::InDoubt;
         if let Some(Failure { event, reason, .. }) = applied.iter().flatten().find(is_in_doubt) {
             return Err(fail_event(
                 event_at(*event),
@@ -124,25 +124,25 @@ impl Transaction<'_> {
             ));
         }
         // Check even after an error: the applier may have ended the transaction before it failed.
-        still_open(tx)?;
+        ensure_transaction_open(tx)?;
         let failures = match applied {
             Ok(failures) if failures.is_empty() => return self.write_outbox(tx, &emissions, fresh),
             Ok(failures) => failures,
-            Err(error) => return Err(fail_batch((Verdict::Later, error.to_string()))),
+            Err(error) => return Err(fail_batch((Verdict::Transient, error.to_string()))),
         };
-        let is_event_error = |class| matches!(class, ErrorClass::Never | ErrorClass::Later);
+        let is_event_error = |class| matches!(class, ErrorClass::Permanent | ErrorClass::Transient);
         match failures.iter().find(|failure| !is_event_error(failure.class)) {
             Some(Failure { class, reason, .. }) => {
                 Err(fail_batch((classify(*class), reason.clone())))
             }
             // Changes made before the failure may have been committed.
-            None if tx.database().has_ended_surely() => {
-                Err(NotCommitted::EndedWithin.into_error().into())
+            None if tx.backend().has_ended_on_server() => {
+                Err(NotCommitted::EndedByApplier.into_error().into())
             }
             None => {
                 let failed = failures.into_iter().map(|Failure { event, class, reason }| {
                     let verdict = match class {
-                        ErrorClass::Never => Verdict::Held(HoldReason::Rejected),
+                        ErrorClass::Permanent => Verdict::Held(HoldReason::Rejected),
                         _ => Verdict::Failed,
                     };
                     (event_at(event), (verdict, reason))
@@ -164,20 +164,20 @@ impl Transaction<'_> {
                 let events = fresh.iter().map(|(keyed, _)| keyed.candidate.event);
                 match events.into_iter().find(|event| event.id == event_id) {
                     Some(event) => fail_event(event, (Verdict::Failed, reason)),
-                    None => fail_batch((Verdict::Later, reason)),
+                    None => fail_batch((Verdict::Transient, reason)),
                 }
             })?;
         if outgoing.rows.is_empty() {
             return Ok(outgoing);
         }
-        if fresh.iter().any(|(keyed, _)| keyed.candidate.again.is_some()) {
+        if fresh.iter().any(|(keyed, _)| keyed.candidate.reapply.is_some()) {
             // If two rows had the same key, sending either one would delete both.
             let keys: Vec<Hash> = outgoing.rows.iter().map(|row| row.key).collect();
             if !outgoing_by_key(tx, &keys)?.is_empty() {
-                return Err(fail_batch((Verdict::Later, HAS_UNSENT_MESSAGES.to_owned())));
+                return Err(fail_batch((Verdict::Transient, HAS_UNSENT_MESSAGES.to_owned())));
             }
         }
-        tx.database().insert_outgoing(consumer, &outgoing.rows)?;
+        tx.backend().insert_outgoing(consumer, &outgoing.rows)?;
         Ok(outgoing)
     }
 }

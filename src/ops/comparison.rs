@@ -2,23 +2,21 @@
 
 use super::difference::{Difference, differences};
 use super::operations::Operations;
-use crate::event::Event;
+use crate::event::DecodedEvent;
 use crate::store::{DbConnection, EventRecord, HeldMessage, StoredClaim, inspect};
 
 /// A held message, and the applied event with the same id if there is one.
-// RENAME Beside HeldComparison
-pub struct Beside {
+pub struct HeldComparison {
     pub message: HeldMessage,
-    pub event: Result<Event, String>,
+    pub event: Result<DecodedEvent, String>,
     /// `None` if the message has no event id.
     pub record: Option<EventRecord>,
     /// Empty unless both payloads are available.
     pub differences: Vec<Difference>,
 }
 
-impl Beside {
-    // RENAME look load
-    pub fn look(
+impl HeldComparison {
+    pub fn load(
         tx: &mut DbConnection,
         ops: &Operations,
         message: HeldMessage,

@@ -1,10 +1,13 @@
 //! Keeps the original payload from being applied while an operator corrects it.
 
 use super::operations::{Operations, hold_reason};
-use super::outcome::Tried;
-use crate::event::Event;
+use super::outcome::RetryOutcome;
+use crate::event::DecodedEvent;
 use crate::outcome::HoldReason;
-use crate::store::{DbConnection, HeldMessage, MAX_HELD, Renewal, lock, renew, with_copies};
+use crate::store::{
+    DbConnection, HeldMessage, HeldUpdate, MAX_INSPECTED_HELD, held_with_copies, lock_held,
+    update_held,
+};
 
 /// Separates the original hold detail from the error of a failed correction. Stored in
 /// `held_message.detail`, so it must not change.
@@ -15,13 +18,14 @@ impl Operations {
     /// applies the original payload if the correction fails.
     pub(super) fn mark_correction_pending(&self, message: &HeldMessage) -> Result<(), String> {
         let mark = |tx: &mut DbConnection| {
-            let held = with_copies(tx, &self.consumer, message, MAX_HELD as i64)?;
-            lock(tx, &held.iter().collect::<Vec<_>>())?;
+            let held = held_with_copies(tx, &self.consumer, message, MAX_INSPECTED_HELD as i64)?;
+            lock_held(tx, &held.iter().collect::<Vec<_>>())?;
             // Read again under the lock, because the rows may have changed.
-            let held = with_copies(tx, &self.consumer, message, MAX_HELD as i64)?;
-            let renewals =
-                held.iter().map(|held| Renewal::of(held, reason_during_correction(held)));
-            renew(tx, &self.consumer, &renewals.collect::<Vec<_>>())
+            let held = held_with_copies(tx, &self.consumer, message, MAX_INSPECTED_HELD as i64)?;
+            let renewals = held
+                .iter()
+                .map(|held| HeldUpdate::dead_letter(held, reason_during_correction(held)));
+            update_held(tx, &self.consumer, &renewals.collect::<Vec<_>>())
         };
         self.store.transact_here(mark).map_err(|error| error.to_string())
     }
@@ -30,10 +34,10 @@ impl Operations {
     pub(super) fn record_failed_correction(
         &self,
         message: &HeldMessage,
-        event: &Event,
+        event: &DecodedEvent,
         reason: HoldReason,
         detail: String,
-    ) -> Result<Tried, String> {
+    ) -> Result<RetryOutcome, String> {
         let pending_reason = reason_during_correction(message);
         let original = message.detail.split(CORRECTION_FAILED).next().unwrap_or_default();
         let combined = format!("{original}{CORRECTION_FAILED}{detail}");
@@ -45,7 +49,7 @@ impl Operations {
         if is_conflict {
             self.recheck_duplicates(event, true);
         }
-        Ok(Tried::Held(reason, detail))
+        Ok(RetryOutcome::Held(reason, detail))
     }
 }
 

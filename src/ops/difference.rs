@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 use std::collections::HashMap;
 
-use crate::event::below;
+use crate::event::child_pointer;
 use crate::event::json::{Json, Node};
 
 /// The JSON Pointer of a differing value, and its JSON text in each document.
@@ -44,7 +44,7 @@ fn compare(
                 let key = key.as_ref();
                 let (one, other) = (applied.get(key).copied(), incoming.get(key).copied());
                 if !is_equal(one, other) {
-                    compare(below(&pointer, key), one, other, found);
+                    compare(child_pointer(&pointer, key), one, other, found);
                 }
             }
         }

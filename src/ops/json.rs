@@ -7,8 +7,8 @@ use chrono::NaiveDateTime;
 use schemars::JsonSchema;
 use serde::Serialize;
 
-use super::comparison::Beside;
-use super::record::{state, time};
+use super::comparison::HeldComparison;
+use super::record::{event_state, format_time};
 use crate::event::{Digest, hex};
 use crate::executor::short_digest;
 use crate::outcome::HoldReason;
@@ -36,7 +36,7 @@ struct Reason(String);
 struct Timestamp(String);
 
 fn timestamp(at: NaiveDateTime) -> Timestamp {
-    Timestamp(time(at))
+    Timestamp(format_time(at))
 }
 
 /// A group of messages that are held because of the same error.
@@ -214,8 +214,8 @@ struct Difference {
     incoming: Option<String>,
 }
 
-impl From<&Beside> for Comparison {
-    fn from(comparison: &Beside) -> Self {
+impl From<&HeldComparison> for Comparison {
+    fn from(comparison: &HeldComparison) -> Self {
         let incoming = match &comparison.event {
             Ok(event) => Incoming::Event {
                 event_id: event.id.clone(),
@@ -269,7 +269,7 @@ impl Claim {
             message_id: row.message_id.clone(),
             processed_at: timestamp(row.processed_at),
             digest: short_digest(&row.claim.digest),
-            is_unclear: row.claim.is_unclear,
+            is_unclear: row.claim.is_in_doubt,
             payload: row.payload.clone(),
         }
     }
@@ -287,7 +287,7 @@ pub struct Event {
     /// The claim, if the event was applied. A discarded event also has a claim.
     #[schemars(extend("deprecated" = true))]
     applied: Option<Claim>,
-    #[schemars(length(max = store::MAX_HELD))]
+    #[schemars(length(max = store::MAX_INSPECTED_HELD))]
     held: Vec<HeldBrief>,
     decisions: Vec<Decision>,
     /// The decisions that discarded a held message.
@@ -316,16 +316,16 @@ impl Event {
             discarded_at: Some(timestamp(row.decided_at)),
             ..row.into()
         });
-        let reapplications = record.again.iter().map(|entry| Reapplication {
+        let reapplications = record.reapplications.iter().map(|entry| Reapplication {
             at: timestamp(entry.done_at),
             by: entry.done_by.clone(),
             note: entry.note.clone(),
         });
         Self {
             event_id: id.to_owned(),
-            state: state(record),
+            state: event_state(record),
             claim: claim(),
-            applied: claim().filter(|_| state(record).starts_with("applied")),
+            applied: claim().filter(|_| event_state(record).starts_with("applied")),
             held: record.held.iter().map(Into::into).collect(),
             decisions: record.decisions.iter().map(Into::into).collect(),
             discarded: discarded.collect(),

@@ -13,10 +13,10 @@ mod retry;
 mod split;
 mod unsent;
 
-pub use comparison::Beside;
+pub use comparison::HeldComparison;
 pub use difference::{Difference, MAX_DIFFERENCES};
 pub use operations::Operations;
-pub use outcome::{Settlement, Tried};
-pub use reapply::Again;
-pub use record::{state, time, time_utc};
-pub use unsent::unsent;
+pub use outcome::{DiscardOutcome, RetryOutcome};
+pub use reapply::ReapplyOutcome;
+pub use record::{event_state, format_time, format_time_utc};
+pub use unsent::unsent_messages;

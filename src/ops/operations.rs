@@ -6,11 +6,13 @@ use std::time::Duration;
 
 use crate::applier::Registry;
 use crate::config::{Config, Queue};
-use crate::event::{Envelope, Event, Payload};
+use crate::event::{DecodedEvent, Envelope, Payload};
 use crate::executor::{BatchExecutor, executors};
 use crate::outbox::OutboxWriter;
 use crate::outcome::HoldReason;
-use crate::store::{DbConnection, HeldMessage, Renewal, Store, compare_again, renew};
+use crate::store::{
+    DbConnection, HeldMessage, HeldUpdate, Store, recheck_held_copies, update_held,
+};
 
 /// Timeout for applying one event.
 pub(super) const APPLY_TIMEOUT: Duration = Duration::from_secs(60);
@@ -39,7 +41,7 @@ impl Operations {
     }
 
     /// Decodes the event in a held message.
-    pub fn event(&self, message: &HeldMessage) -> Result<Event, String> {
+    pub fn event(&self, message: &HeldMessage) -> Result<DecodedEvent, String> {
         self.envelope(message)?
             .read_held(&message.body, &message.message_id, message.element_index())
             .map_err(|error| error.0)
@@ -65,12 +67,12 @@ impl Operations {
     /// because those messages then simply stay held.
     pub(super) fn recheck_duplicates(
         &self,
-        Event { id, event_type, .. }: &Event,
+        DecodedEvent { id, event_type, .. }: &DecodedEvent,
         only_pending_correction: bool,
     ) {
         if self.executors.contains_key(event_type) {
             let compare = |tx: &mut _| {
-                compare_again(tx, &self.consumer, id, event_type, only_pending_correction)
+                recheck_held_copies(tx, &self.consumer, id, event_type, only_pending_correction)
             };
             _ = self.store.transact_here(compare);
         }
@@ -81,21 +83,22 @@ impl Operations {
     pub(super) fn update_hold(
         &self,
         message: &HeldMessage,
-        event: &Event,
+        event: &DecodedEvent,
         reason: HoldReason,
         detail: &str,
         is_due: bool,
     ) -> Result<(), String> {
         let event = Some((event.id.as_str(), event.event_type.as_str()));
         let next_try = if reason.is_for_a_person() { None } else { message.next_try };
-        let renewal = Renewal { event, detail, next_try, ..Renewal::of(message, reason) };
+        let renewal =
+            HeldUpdate { event, detail, next_try, ..HeldUpdate::dead_letter(message, reason) };
         let write = |tx: &mut DbConnection| {
             let mut renewal = renewal.clone();
             if is_due {
-                let next_try = Some(tx.database().now()?);
-                renewal = Renewal { tries: 0, next_try, failing_since: None, ..renewal };
+                let next_try = Some(tx.backend().now()?);
+                renewal = HeldUpdate { tries: 0, next_try, failing_since: None, ..renewal };
             }
-            renew(tx, &self.consumer, &[renewal])
+            update_held(tx, &self.consumer, &[renewal])
         };
         self.store.transact_here(write).map_err(|error| error.to_string())
     }

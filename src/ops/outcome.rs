@@ -3,8 +3,7 @@
 use crate::outcome::HoldReason;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-// RENAME Tried RetryOutcome
-pub enum Tried {
+pub enum RetryOutcome {
     /// The event was applied, and the message is no longer held.
     Applied,
     /// The event had already been applied, and the message is no longer held.
@@ -19,18 +18,14 @@ pub enum Tried {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-// RENAME Settlement DiscardOutcome
-pub enum Settlement {
+pub enum DiscardOutcome {
     /// The event was claimed without being applied, so later duplicates are skipped.
     Settled,
     /// The message was deleted without a claim: it is malformed, or its event id was applied with a
     /// different payload.
-    // RENAME Dismissed Deleted
-    Dismissed,
+    Deleted,
     /// The message is no longer held, and its event had already been applied or discarded.
-    // RENAME DoneBefore AlreadyClaimed
-    DoneBefore,
+    AlreadyClaimed,
     /// The message was no longer held, and its event has not been applied.
-    // RENAME Gone NotHeld
-    Gone,
+    NotHeld,
 }

@@ -2,30 +2,26 @@
 //! claim, and the original claim stays.
 
 use super::operations::{APPLY_TIMEOUT, Operations};
-use super::record::state;
-use super::unsent::unsent;
-use crate::event::{Digest, Event, Payload};
+use super::record::event_state;
+use super::unsent::unsent_messages;
+use crate::event::{DecodedEvent, Digest, Payload};
 use crate::executor::{self, Candidate, apply_batch};
 use crate::outcome::{HoldReason, Verdict};
 use crate::store::{Operator, inspect};
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-// RENAME Again ReapplyOutcome
-pub enum Again {
+pub enum ReapplyOutcome {
     Applied,
     /// The event was already reapplied with the same note.
-    // RENAME DoneBefore AlreadyReapplied
-    DoneBefore,
+    AlreadyReapplied,
     /// Nothing was changed.
     Refused(String),
     /// The connection was lost, so the commit may or may not have happened. Repeating the request
     /// is safe and reveals the result.
-    // RENAME Unknown ConnectionLost
-    Unknown(String),
+    ConnectionLost(String),
     /// The applier ended the transaction. Repeating the request cannot reveal whether the event
     /// took effect.
-    // RENAME Unclear InDoubt
-    Unclear(String),
+    InDoubt(String),
 }
 
 impl Operations {
@@ -36,27 +32,29 @@ impl Operations {
     /// could belong to another event. Outbox messages keep their idempotency keys. `seen_count` is
     /// the number of reapplications that the operator saw; it keeps two operators from repeating
     /// each other's fix.
-    // RENAME apply_again reapply
-    pub fn apply_again(
+    pub fn reapply(
         &self,
         event_id: &str,
         payload: Option<Payload>,
         may_differ: bool,
         operator: Operator<'_>,
         seen_count: Option<usize>,
-    ) -> Result<Again, String> {
+    ) -> Result<ReapplyOutcome, String> {
         let Self { consumer, store, targets, .. } = self;
-        let refuse = |reason: &str| Ok(Again::Refused(reason.to_owned()));
+        let refuse = |reason: &str| Ok(ReapplyOutcome::Refused(reason.to_owned()));
         // The note is part of the claim key, so surrounding whitespace must not count.
         let operator = Operator { note: operator.note.trim(), ..operator };
         if operator.note.is_empty() {
             return refuse("a note is required: an event is reapplied once per note");
         }
         let read = |tx: &mut _| {
-            Ok((inspect(tx, consumer, event_id)?, unsent(tx, consumer, event_id, targets)?))
+            Ok((
+                inspect(tx, consumer, event_id)?,
+                unsent_messages(tx, consumer, event_id, targets)?,
+            ))
         };
         let (record, unsent) = store.read_here(read).map_err(|error| error.to_string())?;
-        if state(&record) == "unclear" {
+        if event_state(&record) == "unclear" {
             return refuse(
                 "the event is in doubt; check whether it took effect, then run `hapax held retry \
                  --not-applied` or `hapax held discard`",
@@ -99,7 +97,7 @@ impl Operations {
                  configuration that lists only the event's queue",
             );
         }
-        let event = Event {
+        let event = DecodedEvent {
             id: event_id.to_owned(),
             event_type: claim.event_type,
             occurred_at: claim.occurred_at.map(|at| at.and_utc()),
@@ -118,8 +116,8 @@ impl Operations {
                 let ignored: Vec<_> = envelope.ignored_fields().cloned().collect();
                 let reduced = Digest::without(&ignored, &event.event_type, &event.payload.json());
                 let (digest, ignored_fields) = (reduced.unwrap_or(digest), Some(ignored.into()));
-                executor::is_of(
-                    &Event { digest, ignored_fields, ..event.clone() },
+                executor::matches_digest(
+                    &DecodedEvent { digest, ignored_fields, ..event.clone() },
                     &claim.claim.digest,
                 )
             }),
@@ -131,22 +129,24 @@ impl Operations {
             );
         }
         let candidate = Candidate {
-            again: Some(executor::ReapplyRequest { operator, seen_count }),
+            reapply: Some(executor::ReapplyRequest { operator, seen_count }),
             ..Candidate::new(&event, "", &claim.message_id)
         };
         let (verdict, reason) = apply_batch(executor, &[candidate], APPLY_TIMEOUT).remove(0);
         Ok(match verdict {
-            Verdict::Applied => Again::Applied,
-            Verdict::Duplicate => Again::DoneBefore,
-            Verdict::Held(HoldReason::Conflict) => Again::Refused(
+            Verdict::Applied => ReapplyOutcome::Applied,
+            Verdict::Duplicate => ReapplyOutcome::AlreadyReapplied,
+            Verdict::Held(HoldReason::Conflict) => ReapplyOutcome::Refused(
                 "the event was already reapplied with this note and a different payload; use a \
                  different note"
                     .to_owned(),
             ),
-            Verdict::Lost => Again::Unknown(reason),
-            Verdict::Down => return Err(reason),
-            Verdict::Held(HoldReason::Unclear) | Verdict::Doubtful => Again::Unclear(reason),
-            _ => Again::Refused(reason),
+            Verdict::ConnectionLost => ReapplyOutcome::ConnectionLost(reason),
+            Verdict::Unavailable => return Err(reason),
+            Verdict::Held(HoldReason::Unclear) | Verdict::InDoubt => {
+                ReapplyOutcome::InDoubt(reason)
+            }
+            _ => ReapplyOutcome::Refused(reason),
         })
     }
 }

@@ -6,14 +6,13 @@ use crate::outcome::HoldReason;
 use crate::store::EventRecord;
 
 /// Summarizes an event's record. The values are part of the JSON output and must not change.
-// RENAME state event_state
-pub fn state(record: &EventRecord) -> &'static str {
+pub fn event_state(record: &EventRecord) -> &'static str {
     let was = |decision: &str| record.decisions.iter().any(|entry| entry.decision == decision);
     let unclear = HoldReason::Unclear.as_str();
     match &record.claim {
         None => "not applied",
         Some(_) if record.held.iter().any(|held| held.reason == unclear) => "unclear",
-        Some(stored) if stored.claim.is_unclear => "unclear",
+        Some(stored) if stored.claim.is_in_doubt => "unclear",
         Some(_) if was("settled") => "settled by hand",
         Some(_) if was("corrected") => "applied with a corrected payload",
         Some(_) => "applied",
@@ -21,12 +20,10 @@ pub fn state(record: &EventRecord) -> &'static str {
 }
 
 /// Formats a stored UTC timestamp as RFC 3339.
-// RENAME time format_time
-pub fn time(time: NaiveDateTime) -> String {
-    time_utc(time.and_utc())
+pub fn format_time(time: NaiveDateTime) -> String {
+    format_time_utc(time.and_utc())
 }
 
-// RENAME time_utc format_time_utc
-pub fn time_utc(time: DateTime<chrono::Utc>) -> String {
+pub fn format_time_utc(time: DateTime<chrono::Utc>) -> String {
     time.to_rfc3339_opts(SecondsFormat::Millis, true)
 }

@@ -1,19 +1,19 @@
 //! Retries a held message, optionally with a corrected payload.
 
 use super::operations::{APPLY_TIMEOUT, Operations, hold_reason};
-use super::outcome::Tried;
-use crate::event::Event;
-use crate::executor::{Candidate, Held, apply_batch, claim_in_doubt};
+use super::outcome::RetryOutcome;
+use crate::event::DecodedEvent;
+use crate::executor::{Candidate, HeldSource, apply_batch, claim_in_doubt};
 use crate::outcome::{HoldReason, Verdict};
-use crate::store::{DbConnection, HeldMessage, Renewal, renew};
+use crate::store::{DbConnection, HeldMessage, HeldUpdate, update_held};
 
 /// Attempts to record that an event is in doubt. Each attempt also retries lock conflicts itself.
 const IN_DOUBT_WRITE_ATTEMPTS: usize = 3;
 
 impl Operations {
     /// Makes one attempt to apply a held message. Blocks. Fails if the database is unavailable.
-    pub fn retry(&self, held: Held<'_>) -> Result<Tried, String> {
-        let Held { message, was_not_applied, correction } = held;
+    pub fn retry(&self, held: HeldSource<'_>) -> Result<RetryOutcome, String> {
+        let HeldSource { message, was_not_applied, correction } = held;
         if let (Ok(envelope), None) = (self.envelope(message), message.element)
             && envelope.splits()
         {
@@ -22,60 +22,64 @@ impl Operations {
         let event = match self.event(message) {
             Ok(event) => event,
             // Leave the row unchanged: another instance may have this queue configured.
-            Err(detail) => return Ok(Tried::Held(HoldReason::Malformed, detail)),
+            Err(detail) => return Ok(RetryOutcome::Held(HoldReason::Malformed, detail)),
         };
         let Some(executor) = self.executors.get(&event.event_type) else {
             return self.without_applier(held, &event);
         };
         if hold_reason(message) == HoldReason::Unclear && !was_not_applied {
-            return Ok(Tried::Held(HoldReason::Unclear, message.detail.clone()));
+            return Ok(RetryOutcome::Held(HoldReason::Unclear, message.detail.clone()));
         }
         if correction.is_some() {
             self.mark_correction_pending(message)?;
         }
         let candidate = Candidate {
             held: Some(held),
-            is_doubtful: hold_reason(message) == HoldReason::Unclear,
+            is_in_doubt: hold_reason(message) == HoldReason::Unclear,
             ..Candidate::new(&event, &message.queue, &message.message_id)
         };
         let (verdict, detail) = apply_batch(executor, &[candidate], APPLY_TIMEOUT).remove(0);
         let reason = match verdict {
             Verdict::Applied => {
                 self.recheck_duplicates(&event, false);
-                return Ok(Tried::Applied);
+                return Ok(RetryOutcome::Applied);
             }
             Verdict::Duplicate => {
                 // The operator's action covers only the messages that were marked for correction.
                 self.recheck_duplicates(&event, true);
-                return Ok(Tried::Duplicate);
+                return Ok(RetryOutcome::Duplicate);
             }
-            Verdict::Lost | Verdict::Down => return Err(detail),
+            Verdict::ConnectionLost | Verdict::Unavailable => return Err(detail),
             Verdict::Held(reason) => reason,
-            Verdict::Doubtful => HoldReason::Unclear,
-            Verdict::Failed | Verdict::Later | Verdict::Contended => HoldReason::Failing,
+            Verdict::InDoubt => HoldReason::Unclear,
+            Verdict::Failed | Verdict::Transient | Verdict::Contended => HoldReason::Failing,
         };
         match correction {
             _ if reason == HoldReason::Unclear => {
                 self.record_in_doubt(message, &event, &detail)?;
-                Ok(Tried::Held(reason, detail))
+                Ok(RetryOutcome::Held(reason, detail))
             }
             Some(_) => self.record_failed_correction(message, &event, reason, detail),
             None => self.record_failure(message, &event, reason, detail),
         }
     }
 
-    fn without_applier(&self, held: Held<'_>, event: &Event) -> Result<Tried, String> {
-        let Held { message, was_not_applied, correction } = held;
+    fn without_applier(
+        &self,
+        held: HeldSource<'_>,
+        event: &DecodedEvent,
+    ) -> Result<RetryOutcome, String> {
+        let HeldSource { message, was_not_applied, correction } = held;
         match hold_reason(message) {
-            _ if was_not_applied || correction.is_some() => Ok(Tried::Refused(
+            _ if was_not_applied || correction.is_some() => Ok(RetryOutcome::Refused(
                 "correcting an event or marking it as not applied requires an applier for its \
                  type; add one to the configuration",
             )),
-            HoldReason::Unclear => Ok(Tried::Refused(
+            HoldReason::Unclear => Ok(RetryOutcome::Refused(
                 "the event is in doubt; check whether it took effect, then discard it or resend \
                  it with a new event id",
             )),
-            HoldReason::InHand => Ok(Tried::Refused(
+            HoldReason::InHand => Ok(RetryOutcome::Refused(
                 "the event has a correction pending, which requires an applier for its type; add \
                  one to the configuration",
             )),
@@ -87,10 +91,10 @@ impl Operations {
     fn record_failure(
         &self,
         message: &HeldMessage,
-        event: &Event,
+        event: &DecodedEvent,
         reason: HoldReason,
         detail: String,
-    ) -> Result<Tried, String> {
+    ) -> Result<RetryOutcome, String> {
         let reason = match hold_reason(message) {
             _ if reason == HoldReason::Conflict => reason,
             // Keep these reasons. Otherwise a running instance would trust the in-doubt claim, or
@@ -106,13 +110,17 @@ impl Operations {
         if message.next_try.is_none() || !is_same_event || !is_applier_error {
             self.update_hold(message, event, reason, &detail, reason == HoldReason::Failing)?;
         }
-        Ok(Tried::Held(reason, detail))
+        Ok(RetryOutcome::Held(reason, detail))
     }
 
     /// Makes the message due for any instance that has an applier for it.
-    fn hand_over(&self, message: &HeldMessage, event: &Event) -> Result<Tried, String> {
+    fn hand_over(
+        &self,
+        message: &HeldMessage,
+        event: &DecodedEvent,
+    ) -> Result<RetryOutcome, String> {
         self.update_hold(message, event, hold_reason(message), &message.detail, true)?;
-        Ok(Tried::HandedOver)
+        Ok(RetryOutcome::HandedOver)
     }
 
     /// Records that the event is in doubt. The write is retried, because without it a running
@@ -120,19 +128,19 @@ impl Operations {
     fn record_in_doubt(
         &self,
         message: &HeldMessage,
-        event: &Event,
+        event: &DecodedEvent,
         detail: &str,
     ) -> Result<(), String> {
         let write = |tx: &mut DbConnection| {
-            let now = tx.database().now()?;
+            let now = tx.backend().now()?;
             claim_in_doubt(tx, &self.consumer, event, &message.message_id, now)?;
-            let renewal = Renewal {
+            let renewal = HeldUpdate {
                 event: Some((event.id.as_str(), event.event_type.as_str())),
                 detail,
                 in_doubt_since: Some(now),
-                ..Renewal::of(message, HoldReason::Unclear)
+                ..HeldUpdate::dead_letter(message, HoldReason::Unclear)
             };
-            renew(tx, &self.consumer, &[renewal])
+            update_held(tx, &self.consumer, &[renewal])
         };
         let mut written = self.store.transact_here(write);
         for _ in 1..IN_DOUBT_WRITE_ATTEMPTS {

@@ -1,12 +1,13 @@
 //! Retries a message that was held whole, on a queue that now splits its messages.
 
 use super::operations::{Operations, hold_reason};
-use super::outcome::Tried;
+use super::outcome::RetryOutcome;
 use crate::event::{Content, Envelope, Part};
-use crate::executor::Held;
+use crate::executor::HeldSource;
 use crate::outcome::HoldReason;
 use crate::store::{
-    DbConnection, HeldMessage, NewHeldMessage, find_by_hold_key, lock, park, release,
+    DbConnection, HeldMessage, NewHeldMessage, delete_held, find_by_hold_key, hold_messages,
+    lock_held,
 };
 
 /// Limits of one INSERT, well below the databases' limits on parameters and packet size.
@@ -18,30 +19,30 @@ impl Operations {
     pub(super) fn split_and_retry(
         &self,
         envelope: &Envelope,
-        held: Held<'_>,
-    ) -> Result<Tried, String> {
+        held: HeldSource<'_>,
+    ) -> Result<RetryOutcome, String> {
         let message = held.message;
         if held.correction.is_some() {
-            return Ok(Tried::Refused(
+            return Ok(RetryOutcome::Refused(
                 "a correction applies to one event; retry the message without a payload to split \
                  it, then correct the element that remains held",
             ));
         }
         if matches!(hold_reason(message), HoldReason::Unclear | HoldReason::InHand) {
-            return Ok(Tried::Refused(
+            return Ok(RetryOutcome::Refused(
                 "the message awaits a decision as a single event; resolve it with the envelope \
                  under which it was held",
             ));
         }
         let parts = match envelope.decode(&message.body, &message.message_id) {
             Ok(parts) => parts,
-            Err(error) => return Ok(Tried::Held(HoldReason::Malformed, error.0)),
+            Err(error) => return Ok(RetryOutcome::Held(HoldReason::Malformed, error.0)),
         };
         let rows = parts.into_iter().filter_map(|part| self.element_row(envelope, message, part));
         let rows: Vec<NewHeldMessage> = rows.collect();
         let replaced = self.store.transact_here(|tx| self.replace(tx, message, &rows));
         if !replaced.map_err(|error| error.to_string())? {
-            return Ok(Tried::Refused(
+            return Ok(RetryOutcome::Refused(
                 "the held message has changed in the meantime; list it again",
             ));
         }
@@ -51,7 +52,11 @@ impl Operations {
             let found = self.store.read_here(find).map_err(|error| error.to_string())?;
             // An element that was held before may be under correction.
             if let Some(message) = &found.filter(|row| hold_reason(row) != HoldReason::InHand) {
-                outcomes.push(self.retry(Held { message, was_not_applied: false, ..held })?);
+                outcomes.push(self.retry(HeldSource {
+                    message,
+                    was_not_applied: false,
+                    ..held
+                })?);
             }
         }
         Ok(summary(outcomes))
@@ -103,35 +108,35 @@ impl Operations {
         whole: &HeldMessage,
         rows: &[NewHeldMessage],
     ) -> diesel::QueryResult<bool> {
-        let locked = lock(tx, &[whole])?;
+        let locked = lock_held(tx, &[whole])?;
         if locked.reason(whole) != Some(&whole.reason) {
             return Ok(false);
         }
         let largest = rows.iter().map(|row| row.body.len()).max().unwrap_or(1);
         for chunk in rows.chunks((INSERT_BYTES / largest).clamp(1, INSERT_ROWS)) {
-            park(tx, &self.consumer, chunk.to_vec())?;
+            hold_messages(tx, &self.consumer, chunk.to_vec())?;
         }
-        release(tx, &self.consumer, &[whole], &locked)?;
+        delete_held(tx, &self.consumer, &[whole], &locked)?;
         Ok(true)
     }
 }
 
 /// The outcome that needs the most attention.
-fn summary(outcomes: Vec<Tried>) -> Tried {
+fn summary(outcomes: Vec<RetryOutcome>) -> RetryOutcome {
     let total = outcomes.len();
-    let held = outcomes.iter().filter(|outcome| matches!(outcome, Tried::Held(..))).count();
-    let urgency = |outcome: &Tried| match outcome {
-        Tried::Duplicate => 0,
-        Tried::Applied => 1,
-        Tried::HandedOver => 2,
-        Tried::Refused(_) => 3,
-        Tried::Held(..) => 4,
+    let held = outcomes.iter().filter(|outcome| matches!(outcome, RetryOutcome::Held(..))).count();
+    let urgency = |outcome: &RetryOutcome| match outcome {
+        RetryOutcome::Duplicate => 0,
+        RetryOutcome::Applied => 1,
+        RetryOutcome::HandedOver => 2,
+        RetryOutcome::Refused(_) => 3,
+        RetryOutcome::Held(..) => 4,
     };
-    match outcomes.into_iter().max_by_key(urgency).unwrap_or(Tried::Duplicate) {
-        Tried::Held(reason, detail) => {
+    match outcomes.into_iter().max_by_key(urgency).unwrap_or(RetryOutcome::Duplicate) {
+        RetryOutcome::Held(reason, detail) => {
             let detail =
                 format!("{held} of its {total} events remained held, under new ids: {detail}");
-            Tried::Held(reason, detail)
+            RetryOutcome::Held(reason, detail)
         }
         outcome => outcome,
     }

@@ -10,8 +10,7 @@ use crate::store::{DbConnection, Hash, OutboxMessage, outgoing_by_key, unknown_t
 const MAX_MESSAGES: [u16; 8] = [1_000, 100, 100, 100, 100, 100, 100, 100];
 
 /// Returns an event's unsent messages, including those for targets that are no longer configured.
-// RENAME unsent unsent_messages
-pub fn unsent(
+pub fn unsent_messages(
     tx: &mut DbConnection,
     consumer: &str,
     event_id: &str,

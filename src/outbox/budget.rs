@@ -18,8 +18,7 @@ pub type MemoryPermit = OwnedSemaphorePermit;
 
 /// A separate memory budget per target, so that a slow target cannot starve others. Cheap to clone.
 #[derive(Clone)]
-// RENAME Rooms TargetBudgets
-pub struct Rooms {
+pub struct TargetBudgets {
     by_target: Arc<HashMap<String, Budget>>,
     /// The size of each budget.
     kib: usize,
@@ -32,7 +31,7 @@ struct Budget {
     is_direct: AtomicBool,
 }
 
-impl Rooms {
+impl TargetBudgets {
     /// Divides the memory limit equally among the targets.
     pub fn new(targets: &[Target]) -> Self {
         let kib = (MAX_MEMORY_KIB / targets.len().max(1)).max(MIN_BUDGET_KIB);
@@ -70,7 +69,7 @@ mod tests {
 
     #[test]
     fn new_messages_get_permits_only_in_direct_mode() {
-        let budgets = Rooms::with(["x".to_owned()].into_iter(), 8);
+        let budgets = TargetBudgets::with(["x".to_owned()].into_iter(), 8);
         assert!(budgets.reserve_direct("x", 100).is_none());
         budgets.set_direct("x", true);
         let new: Vec<MemoryPermit> =

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use chrono::{NaiveDateTime, SecondsFormat};
 
-use crate::event::{SpanPlace, TraceParent, Tracing, hex};
+use crate::event::{SpanIds, TraceParent, Tracing, hex};
 use crate::store::{Emission, Hash, NewOutboxMessage, OutboxMessage};
 
 /// A message that is ready to send.
@@ -34,7 +34,7 @@ impl From<(OutboxMessage, String)> for Outgoing {
                 target: row.target,
                 event_type: row.event_type,
                 // Needed only to derive the key, which the row already has.
-                place: 0,
+                emit_index: 0,
                 ordering_key: row.ordering_key,
                 payload,
                 occurred_at: row.occurred_at,
@@ -59,7 +59,7 @@ impl Outgoing {
         let of_message =
             |tracing: &Tracing| tracing.of_message(&self.emission.event_id, parent, &self.key);
         let place = tracing.and_then(of_message);
-        let own = |SpanPlace { trace, span, .. }| TraceParent { trace, span, is_recorded: true };
+        let own = |SpanIds { trace, span, .. }| TraceParent { trace, span, is_recorded: true };
         self.traceparent = place.map(own).or(parent);
     }
 

@@ -10,7 +10,7 @@ mod target;
 mod transport;
 mod writer;
 
-pub use budget::{MemoryPermit, Rooms};
+pub use budget::{MemoryPermit, TargetBudgets};
 pub use emissions::{Emissions, message_key};
 pub use message::{Outcome, Outgoing};
 pub use target::{LONGEST_LEASE, Place, Target};

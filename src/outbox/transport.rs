@@ -71,8 +71,7 @@ impl Transport {
 
     /// Checks that the target exists, without sending a message. For an HTTP target, checks only
     /// that the server responds.
-    // RENAME reach probe
-    pub async fn reach(&self) -> Result<(), String> {
+    pub async fn probe(&self) -> Result<(), String> {
         match self {
             Self::Queue(client, name) => {
                 client.query_queue_route(name).await.map(drop).map_err(|error| error.to_string())

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use chrono::Utc;
 
-use super::budget::{MemoryPermit, Rooms};
+use super::budget::{MemoryPermit, TargetBudgets};
 use super::emissions::message_key;
 use super::target::Target;
 use crate::store::{Emission, NewOutboxMessage};
@@ -31,7 +31,7 @@ pub struct OutboxWriter {
 
 #[derive(Clone)]
 struct Relay {
-    budgets: Rooms,
+    budgets: TargetBudgets,
     notify: Arc<dyn Fn(OutboxBatch) + Send + Sync>,
 }
 
@@ -50,7 +50,7 @@ impl OutboxWriter {
     /// Passes committed messages to `notify`, so that this process can send them immediately.
     pub fn to_relay(
         targets: &[Target],
-        budgets: Rooms,
+        budgets: TargetBudgets,
         notify: impl Fn(OutboxBatch) + Send + Sync + 'static,
     ) -> Self {
         Self { relay: Some(Relay { budgets, notify: Arc::new(notify) }), ..Self::to_table(targets) }
@@ -67,7 +67,8 @@ impl OutboxWriter {
         let mut numbers: HashMap<(String, String, u16), u16> = HashMap::new();
         let mut outgoing = OutboxBatch::default();
         for emission in emissions {
-            let Emission { event_id, target, place, ordering_key, payload, .. } = &emission;
+            let Emission { event_id, target, emit_index: place, ordering_key, payload, .. } =
+                &emission;
             let lease = self.leases.get(target).copied().or(self.default_lease);
             let Some(lease) = lease else {
                 let reason = format!(
@@ -120,7 +121,7 @@ mod tests {
             event_id: event_id.into(),
             target: target.into(),
             event_type: "t".into(),
-            place: 0,
+            emit_index: 0,
             ordering_key: None,
             payload: "{}".into(),
             occurred_at: None,
@@ -149,7 +150,7 @@ mod tests {
         let last_key = |emissions: Vec<Emission>| {
             writer().prepare("c", emissions).ok().unwrap().rows.pop().unwrap().key
         };
-        let refund = || Emission { place: 1, ..emission("a", "x") };
+        let refund = || Emission { emit_index: 1, ..emission("a", "x") };
         let with_warning = last_key(vec![emission("a", "x"), refund()]);
         assert_eq!(with_warning, last_key(vec![refund()]));
         assert_ne!(with_warning, last_key(vec![emission("a", "x")]));

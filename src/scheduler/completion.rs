@@ -153,12 +153,12 @@ impl<B: Clone> Scheduler<B> {
         let type_queue = &mut self.types[event_type];
         match batch_error {
             // If the same batch hits a second outage, one of its events may be the cause.
-            Some(Verdict::Down) if !batch.was_down => {
+            Some(Verdict::Unavailable) if !batch.was_down => {
                 self.database.mark_down(self.now);
                 type_queue.requeue(failed.all(), self.now);
             }
             // The server may have restarted, so do not count this against the events.
-            Some(Verdict::Lost) if batch_len > 1 => {
+            Some(Verdict::ConnectionLost) if batch_len > 1 => {
                 self.database.scan_soon(self.now);
                 type_queue.split_batch(failed.all(), batch_len, self.now);
             }
@@ -206,7 +206,7 @@ impl<B: Clone> Scheduler<B> {
                 Verdict::Held(reason) => self.hold(message, reason),
                 Verdict::Failed => failed.isolated.push(message),
                 _ => {
-                    failed.is_in_doubt |= verdict == Verdict::Doubtful;
+                    failed.is_in_doubt |= verdict == Verdict::InDoubt;
                     failed.rolled_back.push(message);
                 }
             }

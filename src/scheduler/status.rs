@@ -20,8 +20,7 @@ pub struct Status {
     /// Number of events waiting in memory, by queue index.
     pub queues: Vec<usize>,
     /// Messages in memory that are neither applied nor held.
-    // RENAME memory in_memory
-    pub memory: usize,
+    pub in_memory: usize,
     /// Messages waiting to be written to the held table.
     pub hold_buffer: usize,
 }
@@ -49,21 +48,19 @@ pub enum Unready {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TypeStatus {
     /// The circuit breaker is open, or an operator paused the type.
-    // RENAME is_closed is_suspended
-    pub is_closed: bool,
+    pub is_suspended: bool,
     /// Events waiting in memory.
     pub waiting: usize,
     /// Transactions running for longer than a visibility timeout. Each occupies a connection.
-    // RENAME frozen hung
-    pub frozen: usize,
+    pub hung: usize,
 }
 
 impl<B: Clone> Scheduler<B> {
     pub fn status(&self, now: Instant) -> Status {
         let types = self.types.iter().map(|type_queue| TypeStatus {
-            is_closed: type_queue.is_suspended(),
+            is_suspended: type_queue.is_suspended(),
             waiting: type_queue.messages().count(),
-            frozen: type_queue.hung,
+            hung: type_queue.hung,
         });
         let waiting = |index: usize| {
             let waiting = self.types.iter().flat_map(TypeQueue::messages);
@@ -73,7 +70,7 @@ impl<B: Clone> Scheduler<B> {
             unready: self.unready(now),
             types: types.collect(),
             queues: (0..self.queues.len()).map(waiting).collect(),
-            memory: self.memory.messages,
+            in_memory: self.memory.messages,
             hold_buffer: self.hold_buffer.len(),
         }
     }

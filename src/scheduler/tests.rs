@@ -189,11 +189,11 @@ fn final_verdicts_delete_or_hold() {
 fn transient_failure_is_retried_once_then_held() {
     let mut rig = rig();
     rig.receive_ids(7..8);
-    rig.end(SECOND / 100, Verdict::Later);
+    rig.end(SECOND / 100, Verdict::Transient);
     assert!(rig.sizes().is_empty());
     rig.wait(SECOND);
     assert_eq!(rig.sizes(), [1]);
-    rig.end(SECOND / 100, Verdict::Later);
+    rig.end(SECOND / 100, Verdict::Transient);
     rig.wait(SECOND);
     assert_eq!((rig.sizes(), rig.held), (vec![], vec![(7, HoldReason::Failing)]));
 }
@@ -257,7 +257,7 @@ fn failed_batch_is_split_in_four() {
     for (attempted, sizes) in [(63, vec![16, 16, 16, 15]), (16, vec![16, 16, 15, 4, 4, 4, 4])] {
         let index = rig.sizes().iter().position(|size| *size == attempted).unwrap();
         rig.running.swap(0, index);
-        rig.end(SECOND / 100, Verdict::Later);
+        rig.end(SECOND / 100, Verdict::Transient);
         let mut found = rig.sizes();
         found.sort_by(|a, b| b.cmp(a));
         assert_eq!(found, sizes);
@@ -287,7 +287,7 @@ fn copies_of_an_applied_event_share_transactions() {
         rig.receive(vec![copy(&rig, id)]);
     }
     assert_eq!(rig.sizes(), [1]);
-    rig.end(SECOND / 1_000, Verdict::Later);
+    rig.end(SECOND / 1_000, Verdict::Transient);
     rig.wait(SECOND);
     assert_eq!(rig.sizes(), [1], "the failed event is retried alone");
     rig.end(SECOND / 1_000, Verdict::Applied);
@@ -330,11 +330,11 @@ fn consecutive_failures_suspend_a_type_until_a_probe_succeeds() {
     for (took, failures) in [(SECOND / 100, 20), (SECOND, 3)] {
         let mut rig = rig();
         for id in 0..failures {
-            assert!(!rig.status().types[0].is_closed, "{id} failures in {took:?}");
+            assert!(!rig.status().types[0].is_suspended, "{id} failures in {took:?}");
             rig.receive_ids(id..id + 1);
-            rig.end(took, Verdict::Later);
+            rig.end(took, Verdict::Transient);
         }
-        assert!(rig.status().types[0].is_closed, "{failures} failures in {took:?}");
+        assert!(rig.status().types[0].is_suspended, "{failures} failures in {took:?}");
         rig.running.clear();
         rig.receive_ids(100..116);
         assert!(rig.sizes().is_empty(), "the backoff has not elapsed");
@@ -343,7 +343,7 @@ fn consecutive_failures_suspend_a_type_until_a_probe_succeeds() {
         rig.receive_ids(200..216);
         assert_eq!(rig.sizes(), [1], "one event is the probe");
         rig.end(SECOND / 100, Verdict::Applied);
-        assert!(!rig.status().types[0].is_closed);
+        assert!(!rig.status().types[0].is_suspended);
     }
 }
 
@@ -352,15 +352,15 @@ fn breaker_resets_when_no_held_messages_remain() {
     let mut rig = rig();
     for id in 0..3 {
         rig.receive_ids(id..id + 1);
-        rig.end(SECOND, Verdict::Later);
+        rig.end(SECOND, Verdict::Transient);
     }
     rig.running.clear();
     rig.summary = Some(HeldSummary { held: vec![0], bytes: 9, ..HeldSummary::default() });
     rig.wait(100 * SECOND);
-    assert!(rig.status().types[0].is_closed, "failed rows are still held");
+    assert!(rig.status().types[0].is_suspended, "failed rows are still held");
     rig.summary = Some(HeldSummary::default());
     rig.wait(10 * SECOND);
-    assert!(!rig.status().types[0].is_closed, "another instance applied the rows");
+    assert!(!rig.status().types[0].is_suspended, "another instance applied the rows");
 }
 
 #[test]
@@ -368,7 +368,7 @@ fn outage_does_not_count_as_an_event_failure() {
     let mut rig = rig();
     rig.receive_ids(7..8);
     rig.summary = None;
-    rig.end(SECOND / 100, Verdict::Down);
+    rig.end(SECOND / 100, Verdict::Unavailable);
     rig.polls.clear();
     rig.wait(10 * SECOND);
     assert_eq!(rig.status().unready, [Unready::DatabaseDown]);
@@ -441,7 +441,7 @@ fn messages_stay_in_memory_until_applied_or_held() {
     rig.receive(vec![rig.malformed(1)]);
     rig.wait(100 * VISIBILITY);
     let status = rig.status();
-    assert_eq!((status.memory, status.hold_buffer), (2, 2));
+    assert_eq!((status.in_memory, status.hold_buffer), (2, 2));
     rig.hold_result = Ok(());
     rig.wait(10 * SECOND);
     assert_eq!(rig.held, [(1, HoldReason::Malformed), (0, HoldReason::Failing)]);
@@ -515,7 +515,7 @@ fn memory_is_bounded_in_messages_and_bytes() {
             id += 16;
             rig.receive(messages);
         }
-        let memory = rig.status().memory;
+        let memory = rig.status().in_memory;
         assert!((limit / 2..=limit).contains(&memory), "{memory} messages of {bytes} bytes");
     }
 }
@@ -682,12 +682,12 @@ fn hung_transaction_suspends_its_type() {
     rig.receive_ids(0..1);
     rig.wait(VISIBILITY);
     let status = rig.status();
-    assert_eq!((status.types[0].frozen, status.unready), (1, vec![Unready::ConnectionsHung]));
+    assert_eq!((status.types[0].hung, status.unready), (1, vec![Unready::ConnectionsHung]));
     rig.receive_ids(1..2);
     rig.wait(SECOND);
     assert_eq!((rig.running.len(), rig.held.len()), (1, 2), "both events are held");
     rig.end(Duration::ZERO, Verdict::Applied);
-    assert_eq!(rig.status().types[0].frozen, 0);
+    assert_eq!(rig.status().types[0].hung, 0);
     assert!(rig.deleted.contains(&0) && rig.scheduler.is_empty() == rig.polls.is_empty());
 }
 
@@ -771,9 +771,9 @@ fn lost_connections_do_not_suspend_a_type() {
     rig.receive_ids(1..1_000);
     for _ in 0..7 {
         rig.running.rotate_left(1);
-        rig.end(SECOND, Verdict::Lost);
+        rig.end(SECOND, Verdict::ConnectionLost);
     }
-    assert!(!rig.status().types[0].is_closed);
+    assert!(!rig.status().types[0].is_suspended);
     assert_eq!(rig.held, []);
 }
 

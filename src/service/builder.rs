@@ -10,7 +10,7 @@ use super::database;
 use super::error::ServiceError;
 use super::running::RunningService;
 use super::startup::Plan;
-use crate::actors::Received;
+use crate::actors::UnsettledMessages;
 use crate::applier::{Applier, Error, Event, Registry};
 use crate::config::{Config, ConfigError, Problem};
 use crate::event::Decoder;
@@ -104,7 +104,7 @@ impl Service {
         for applier in &config.appliers {
             registry.insert(applier.event_type(), applier.clone());
         }
-        if let [event_type, ..] = registry.twice() {
+        if let [event_type, ..] = registry.duplicate_types() {
             return Err(ServiceError::Twice(event_type.clone()));
         }
         let found = &config.database.url;
@@ -121,8 +121,7 @@ impl Service {
     }
 
     /// Like [`Self::registry`], with the additional checks required to run the service.
-    // RENAME full_registry validated_registry
-    pub(crate) fn full_registry(&self, config: &Config) -> Result<Registry, ServiceError> {
+    pub(crate) fn validated_registry(&self, config: &Config) -> Result<Registry, ServiceError> {
         let registry = self.registry(config)?;
         if registry.is_empty() {
             return Err(ServiceError::NoApplier);
@@ -167,20 +166,20 @@ impl Service {
     /// Fails if the configuration is invalid or does not match the appliers. Later startup errors
     /// are returned by [`RunningService::ready`].
     pub fn start(self, config: Config) -> Result<RunningService, ServiceError> {
-        self.start_with(config, Received::default())
+        self.start_with(config, UnsettledMessages::default())
     }
 
     /// Like [`Self::start`], but takes over the messages that a stopped service had received.
     pub(crate) fn start_with(
         self,
         config: Config,
-        received: Received,
+        received: UnsettledMessages,
     ) -> Result<RunningService, ServiceError> {
         let problems = config.problems();
         if !problems.is_empty() {
             return Err(ConfigError::new(config.places, problems).into());
         }
-        let registry = self.full_registry(&config)?;
+        let registry = self.validated_registry(&config)?;
         for note in config.warnings().iter().chain(&config.envelope_warnings(&registry)) {
             tracing::warn!("{}", config.places.tell(note));
         }
@@ -195,11 +194,10 @@ impl Service {
 
     /// Returns the names of the application's pending migrations. Blocks.
     #[cfg(feature = "cli")]
-    // RENAME pending pending_migrations
-    pub(crate) fn pending(&self, store: &Store) -> Vec<String> {
+    pub(crate) fn pending_migrations(&self, store: &Store) -> Vec<String> {
         let Some(migrations) = &self.migrations else { return Vec::new() };
-        let pending =
-            store.run_alone(|connection| crate::store::pending_of_user(connection, migrations));
+        let pending = store
+            .run_alone(|connection| crate::store::pending_user_migrations(connection, migrations));
         pending.ok().and_then(Result::ok).unwrap_or_default()
     }
 }

@@ -8,12 +8,12 @@ use diesel_migrations::EmbeddedMigrations;
 use super::error::ServiceError;
 use super::mysql_lint;
 use crate::actors::RELAY_CONNECTIONS;
-use crate::admin::{PAGE_CONNECTIONS, Window};
+use crate::admin::{ADMIN_CONNECTIONS, StateHandle};
 use crate::config::{Config, ConfigError, Problem, Retention};
 use crate::store::{
-    DbConnection, Store, StoreError, TablesState, TransactionError, agree_on_rules, concerns,
-    connection_limit, forgetting_rules, migrate, migrate_user, newer_tables, tables_state,
-    unknown_queues, unknown_targets, unsupported_time_zone,
+    DbConnection, Store, StoreError, TablesState, TransactionError, connection_limit,
+    ensure_retention_policy, migrate, migrate_user, newer_tables_message, sync_retention_policy,
+    tables_state, unknown_queues, unknown_targets, unsupported_time_zone,
 };
 
 const CONNECT_RETRY_DELAY: Duration = Duration::from_secs(1);
@@ -26,7 +26,7 @@ pub(super) async fn prepare(
     config: &Config,
     event_types: &[String],
     migrations: Option<Arc<EmbeddedMigrations>>,
-    state: &Window,
+    state: &StateHandle,
 ) -> Result<u32, ServiceError> {
     let store = config.store_with(1);
     wait_for_connection(config, &store, state).await?;
@@ -36,7 +36,9 @@ pub(super) async fn prepare(
     let (consumer, retention) = (config.consumer.clone(), config.retention.clone());
     let types = event_types.to_vec();
     store
-        .run(move |store| check_retention(store, &consumer, &types, &retention, Retaining::Begins))
+        .run(move |store| {
+            check_retention(store, &consumer, &types, &retention, RetentionMode::Commit)
+        })
         .await??;
     let owned_config = config.clone();
     store.run(move |store| warn(store, &owned_config)).await??;
@@ -48,14 +50,14 @@ pub(super) async fn prepare(
 
 /// The number of connections used outside the applier pool.
 fn extra_connections(config: &Config) -> u32 {
-    let admin = if config.admin.is_some() { PAGE_CONNECTIONS } else { 0 };
+    let admin = if config.admin.is_some() { ADMIN_CONNECTIONS } else { 0 };
     let relay = if config.targets.is_empty() { 0 } else { RELAY_CONNECTIONS };
     admin + relay
 }
 
 /// Logs problems that do not prevent startup. Blocks.
 fn warn(store: &Store, config: &Config) -> Result<(), StoreError> {
-    match store.transact_here(|tx| server_concerns(tx, config)) {
+    match store.transact_here(|tx| server_warnings(tx, config)) {
         Ok(concerns) => concerns.iter().for_each(|warning| tracing::warn!("database: {warning}")),
         Err(TransactionError::Store(error)) => return Err(error),
         Err(error) => tracing::debug!(%error, "cannot read the database server's settings"),
@@ -74,7 +76,7 @@ fn warn(store: &Store, config: &Config) -> Result<(), StoreError> {
         tracing::warn!("{}", config.places.tell(&warning));
     }
     super::id_settings::record(store, config);
-    for check in [forgotten_targets, forgotten_queues] {
+    for check in [unknown_target_warning, unknown_queue_warning] {
         if let Ok(Some(warning)) = store.read_here(|tx| check(tx, config)) {
             tracing::warn!("{warning}");
         }
@@ -83,12 +85,11 @@ fn warn(store: &Store, config: &Config) -> Result<(), StoreError> {
 }
 
 /// Warnings about the server's settings, including a connection limit below what hapax needs.
-// RENAME server_concerns server_warnings
-pub(crate) fn server_concerns(
+pub(crate) fn server_warnings(
     tx: &mut DbConnection,
     config: &Config,
 ) -> diesel::QueryResult<Vec<String>> {
-    let mut found = concerns(tx)?;
+    let mut found = crate::store::server_warnings(tx)?;
     let (pool_size, extra) = (config.database.pool_size, extra_connections(config));
     if let Some(limit) = connection_limit(tx)?
         && pool_size + extra > limit
@@ -109,7 +110,7 @@ pub(crate) fn server_concerns(
 async fn wait_for_connection(
     config: &Config,
     store: &Store,
-    state: &Window,
+    state: &StateHandle,
 ) -> Result<(), ServiceError> {
     let database = config.database.url.to_string();
     let mut logged_at: Option<Instant> = None;
@@ -127,7 +128,7 @@ async fn wait_for_connection(
         if is_refused {
             return Err(ServiceError::Refused(database, reason));
         }
-        state.waits_for("database", &reason);
+        state.set_waiting("database", &reason);
         if logged_at.is_none_or(|at| at.elapsed() >= REMINDER_INTERVAL) {
             tracing::warn!(database, reason, "the database cannot be reached; waiting for it");
             logged_at = Some(Instant::now());
@@ -140,7 +141,7 @@ async fn wait_for_connection(
 fn migrate_hapax(store: &Store, may_migrate: bool) -> Result<(), ServiceError> {
     let outcome = store.run_alone(|connection| match tables_state(connection) {
         Ok(TablesState::UpToDate) => Ok(None),
-        Ok(TablesState::Newer(version)) => Err(newer_tables(version)),
+        Ok(TablesState::Newer(version)) => Err(newer_tables_message(version)),
         Ok(TablesState::Old) if !may_migrate => {
             Err("database.migrate_at_start is false; run `hapax migrate`".to_owned())
         }
@@ -174,15 +175,12 @@ pub(super) fn migrate_application(
 
 /// Whether [`check_retention`] stores the policy.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-// RENAME Retaining RetentionMode
-pub(crate) enum Retaining {
+pub(crate) enum RetentionMode {
     /// Store the policy, which takes effect immediately.
-    // RENAME Begins Commit
-    Begins,
+    Commit,
     /// Check the policy and roll back.
     #[cfg_attr(not(feature = "cli"), allow(dead_code, reason = "used only by the CLI"))]
-    // RENAME IsAsked DryRun
-    IsAsked,
+    DryRun,
 }
 
 /// Registers each event type and the source of its event time. Fails if the configuration changes
@@ -192,16 +190,16 @@ pub(crate) fn check_retention(
     consumer: &str,
     types: &[String],
     retention: &[Retention],
-    mode: Retaining,
+    mode: RetentionMode,
 ) -> Result<(), ServiceError> {
     for event_type in types {
         let rule = retention.iter().find(|rule| rule.event_type == *event_type);
         let configured = rule.map(|rule| rule.event_time.to_string());
         let event_time = configured.as_deref();
         let policy = match mode {
-            Retaining::Begins => agree_on_rules(store, consumer, event_type, event_time),
-            Retaining::IsAsked => {
-                store.rehearse(|tx| forgetting_rules(tx, consumer, event_type, event_time))
+            RetentionMode::Commit => sync_retention_policy(store, consumer, event_type, event_time),
+            RetentionMode::DryRun => {
+                store.rehearse(|tx| ensure_retention_policy(tx, consumer, event_type, event_time))
             }
         };
         // Not a `Retention` error: the failure may be transient, and the configuration is valid.
@@ -220,8 +218,7 @@ pub(crate) fn check_retention(
 }
 
 /// Warns about held messages from unconfigured queues, which this instance never retries.
-// RENAME forgotten_queues unknown_queue_warning
-pub(crate) fn forgotten_queues(
+pub(crate) fn unknown_queue_warning(
     tx: &mut DbConnection,
     config: &Config,
 ) -> diesel::QueryResult<Option<String>> {
@@ -237,8 +234,7 @@ pub(crate) fn forgotten_queues(
 }
 
 /// Warns about outbox messages for unconfigured targets, which this instance never sends.
-// RENAME forgotten_targets unknown_target_warning
-pub(crate) fn forgotten_targets(
+pub(crate) fn unknown_target_warning(
     tx: &mut DbConnection,
     config: &Config,
 ) -> diesel::QueryResult<Option<String>> {

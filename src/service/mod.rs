@@ -13,7 +13,7 @@ pub use builder::Service;
 pub(crate) use builder::unknown_types;
 #[cfg(feature = "cli")]
 pub(crate) use database::{
-    Retaining, check_retention, forgotten_queues, forgotten_targets, server_concerns,
+    RetentionMode, check_retention, server_warnings, unknown_queue_warning, unknown_target_warning,
 };
 pub use error::ServiceError;
 #[cfg(feature = "cli")]

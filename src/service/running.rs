@@ -11,7 +11,7 @@ use tokio::sync::watch;
 use super::error::ServiceError;
 use super::startup::{Plan, Started, metrics, serve_admin, start_components};
 use crate::actors::SupervisorHandle;
-use crate::admin::{AdminServer, Window};
+use crate::admin::{AdminServer, StateHandle};
 
 /// How long shutdown waits for the remaining spans to be exported.
 const TRACE_FLUSH_TIMEOUT: Duration = Duration::from_secs(2);
@@ -26,7 +26,7 @@ pub struct RunningService {
     /// A message requests a drain. Closing the channel stops the service immediately.
     shutdown_tx: UnboundedSender<()>,
     phase: watch::Receiver<Phase>,
-    state: Window,
+    state: StateHandle,
 }
 
 #[derive(Clone)]
@@ -40,7 +40,7 @@ impl RunningService {
     pub(super) fn start(plan: Plan) -> Self {
         let (shutdown_tx, shutdown_rx) = unbounded_channel();
         let (sender, phase) = watch::channel(Phase::Starting);
-        let state = Window::new();
+        let state = StateHandle::new();
         let shared_state = state.clone();
         let run = move || {
             actix::System::new().block_on(async {
@@ -74,19 +74,18 @@ impl RunningService {
             Phase::Stopped(Err(error)) => return service_issue(error.to_string()),
             _ => {}
         }
-        self.state.troubles().await
+        self.state.health_issues().await
     }
 
     /// Shuts down gracefully: stops polling, then waits until all received messages are settled or
     /// the drain timeout expires.
     pub async fn drain(&self) {
-        self.begin_to_drain();
+        self.request_drain();
         _ = self.ended().await;
     }
 
     /// Starts a drain without waiting for it.
-    // RENAME begin_to_drain request_drain
-    pub(crate) fn begin_to_drain(&self) {
+    pub(crate) fn request_drain(&self) {
         // Sending fails only if the service has already stopped.
         _ = self.shutdown_tx.send(());
     }
@@ -147,7 +146,7 @@ async fn run_service(
     plan: Plan,
     mut shutdown_rx: UnboundedReceiver<()>,
     phase: &watch::Sender<Phase>,
-    state: Window,
+    state: StateHandle,
 ) -> Result<(), ServiceError> {
     let metrics = Arc::new(metrics(&plan.config));
     let admin = serve_admin(&plan.config, &metrics, &state)?;
@@ -156,7 +155,7 @@ async fn run_service(
         _ = shutdown_rx.recv() => Ok(()),
         started = start_components(plan, metrics, state) => match started {
             Ok(started) => {
-                phase.send_replace(Phase::Started(started.actors.board(), address));
+                phase.send_replace(Phase::Started(started.actors.supervisor(), address));
                 run(started, shutdown_rx).await
             }
             Err(error) => Err(error),
@@ -172,7 +171,7 @@ async fn run(
     mut started: Started,
     mut shutdown_rx: UnboundedReceiver<()>,
 ) -> Result<(), ServiceError> {
-    let supervisor = started.actors.board();
+    let supervisor = started.actors.supervisor();
     tokio::select! {
         request = shutdown_rx.recv() => {
             if request.is_none() {
@@ -181,7 +180,7 @@ async fn run(
             drain(started).await;
             Ok(())
         }
-        reason = supervisor.given_up() => {
+        reason = supervisor.escalated() => {
             tracing::error!(reason, "restart limit reached; stopping the service");
             drain(started).await;
             Err(ServiceError::GivenUp(reason))

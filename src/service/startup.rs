@@ -8,8 +8,8 @@ use tokio::task::JoinHandle;
 
 use super::database;
 use super::error::ServiceError;
-use crate::actors::{Actors, Parts, Received};
-use crate::admin::{AdminServer, RuntimeHandles, Seen, Window};
+use crate::actors::{ActorDependencies, Actors, UnsettledMessages};
+use crate::admin::{AdminServer, RuntimeHandles, ServiceInfo, StateHandle};
 use crate::applier::Registry;
 use crate::cmq::{Client, CredentialProvider};
 use crate::config::{Admin, Config};
@@ -29,7 +29,7 @@ pub(super) struct Plan {
     pub(super) registry: Registry,
     pub(super) observer: Observer,
     pub(super) migrations: Option<Arc<EmbeddedMigrations>>,
-    pub(super) received: Received,
+    pub(super) received: UnsettledMessages,
 }
 
 pub(super) struct Started {
@@ -42,10 +42,10 @@ pub(super) struct Started {
 pub(super) fn serve_admin(
     config: &Config,
     metrics: &Arc<Metrics>,
-    state: &Window,
+    state: &StateHandle,
 ) -> Result<Option<AdminServer>, ServiceError> {
     let serve = |admin: &Admin| {
-        AdminServer::start(admin, Seen::new(config, metrics.clone()), state.clone())
+        AdminServer::start(admin, ServiceInfo::new(config, metrics.clone()), state.clone())
             .map_err(|error| ServiceError::Admin(admin.listen, error.to_string()))
     };
     config.admin.as_ref().map(serve).transpose()
@@ -55,7 +55,7 @@ pub(super) fn serve_admin(
 pub(super) async fn start_components(
     plan: Plan,
     metrics: Arc<Metrics>,
-    state: Window,
+    state: StateHandle,
 ) -> Result<Started, ServiceError> {
     let Plan { mut config, registry, observer, migrations, received } = plan;
     let credentials = CredentialProvider::read(config.credentials.clone()).await?;
@@ -92,10 +92,23 @@ pub(super) async fn start_components(
     let admin_store = || Store::with_patience(url.clone(), 1, ADMIN_CONNECTION_TIMEOUT);
     let (reading, ops) =
         (admin_store(), Arc::new(Operations::new(&registry, &config, admin_store())));
-    let actors =
-        Actors::start(Parts { config, registry, clients, carriers, observer, on_empty, received });
-    let (board, eye) = (actors.board(), actors.eye());
-    state.show(RuntimeHandles { board, eye, event_types, reading, ops });
+    let actors = Actors::start(ActorDependencies {
+        config,
+        registry,
+        clients,
+        transports: carriers,
+        observer,
+        on_empty,
+        received,
+    });
+    let (board, eye) = (actors.supervisor(), actors.status_handle());
+    state.set_running(RuntimeHandles {
+        supervisor: board,
+        router: eye,
+        event_types,
+        read_store: reading,
+        ops,
+    });
     Ok(Started { actors, exporter, drain_timeout })
 }
 

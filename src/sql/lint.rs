@@ -34,7 +34,7 @@ fn is_untimed_update(statement: &Statement) -> bool {
     let verb = outermost.find(|token| token.is("UPDATE|INSERT|REPLACE|MERGE|SELECT"));
     let mut condition = statement.tokens.iter().skip_while(|token| !token.is("WHERE"));
     verb.is_some_and(|verb| verb.is("UPDATE"))
-        && !statement.is_of_batch()
+        && !statement.uses_batch()
         && condition.all(|token| token.parameter() != Some(OCCURRED_AT))
 }
 
@@ -98,7 +98,7 @@ fn foreign_id(statement: &Statement, earlier: &[(&Statement, bool)]) -> Option<S
         |it: &Statement| it.begins_with("INSERT|REPLACE") || contains(&it.tokens, "INSERT INTO|OR");
     let insert = earlier.iter().rev().find(|(statement, _)| inserts(statement));
     let is_own_id = insert.is_some_and(|(insert, has_rows)| {
-        !insert.is_of_batch() && (*has_rows || always_sets_id(insert))
+        !insert.uses_batch() && (*has_rows || always_sets_id(insert))
     });
     (!is_own_id).then(|| {
         format!(
@@ -126,7 +126,7 @@ fn lenient_json_table(statement: &Statement) -> Option<String> {
     let is_lenient = find(&statement.tokens, "JSON_TABLE (").any(|at| {
         enclosing(&statement.tokens, at + 2).split(|token| token.is(",")).any(is_lenient_column)
     });
-    let remedy = if statement.is_of_batch() {
+    let remedy = if statement.uses_batch() {
         "add ERROR ON EMPTY ERROR ON ERROR to each column, or use parameters instead of :batch"
     } else {
         "use for_each, which checks every element: \

@@ -124,8 +124,7 @@ impl Statement {
     }
 
     /// The parameters in order, once per occurrence.
-    // RENAME named parameter_names
-    pub fn named(&self) -> impl Iterator<Item = &str> {
+    pub fn parameter_names(&self) -> impl Iterator<Item = &str> {
         self.pieces.iter().filter_map(Piece::parameter)
     }
 
@@ -165,9 +164,8 @@ impl Statement {
     }
 
     /// Whether the statement runs once for a whole batch.
-    // RENAME is_of_batch uses_batch
-    pub fn is_of_batch(&self) -> bool {
-        self.named().any(|name| name == BATCH)
+    pub fn uses_batch(&self) -> bool {
+        self.parameter_names().any(|name| name == BATCH)
     }
 
     /// Whether the outermost query has an ORDER BY.
@@ -194,15 +192,13 @@ impl Statement {
 
     /// Whether the statement updates rows from a batch without aggregating it. An UPDATE changes a
     /// row once, so all but one of the events for that row would be lost.
-    // RENAME updates_once_for_many has_ungrouped_batch_update
-    pub fn updates_once_for_many(&self) -> bool {
-        self.is_of_batch() && self.analysis.has_ungrouped_update
+    pub fn has_ungrouped_batch_update(&self) -> bool {
+        self.uses_batch() && self.analysis.has_ungrouped_update
     }
 
     /// Whether MySQL's row count differs from the number of rows written: it counts a replaced or
     /// upserted row twice, and reports nothing with RETURNING.
-    // RENAME counts_otherwise has_unreliable_mysql_row_count
-    pub fn counts_otherwise(&self) -> bool {
+    pub fn has_unreliable_mysql_row_count(&self) -> bool {
         self.begins_with("REPLACE")
             || self.has_clause("ON DUPLICATE KEY")
             || self.has_clause("RETURNING")
@@ -210,24 +206,26 @@ impl Statement {
 
     /// Whether a NULL in this parameter makes the result of a calculation NULL.
     pub fn null_propagates(&self, name: &str) -> bool {
-        self.named().enumerate().any(|(at, it)| it == name && self.analysis.nulls.contains(&at))
+        self.parameter_names()
+            .enumerate()
+            .any(|(at, it)| it == name && self.analysis.nulls.contains(&at))
     }
 
     /// Whether the database reads this parameter as a JSON document.
     pub fn reads_as_json(&self, name: &str) -> bool {
-        let uses = self.named().zip(self.uses()).filter(|(it, _)| *it == name);
+        let uses = self.parameter_names().zip(self.uses()).filter(|(it, _)| *it == name);
         uses.flat_map(|(_, usage)| usage).any(|it| it.destination == Destination::JsonDocument)
     }
 
     /// The parameters that identify a row: WHERE equates them with a column that is not updated.
     pub fn row_key_parameters(&self) -> Vec<&str> {
-        let names = self.named().enumerate().skip(self.parameters_before_where());
+        let names = self.parameter_names().enumerate().skip(self.parameters_before_where());
         names.filter(|(at, _)| self.analysis.keys.contains(at)).map(|(_, name)| name).collect()
     }
 
     /// The parameters after the first WHERE, in order.
     pub fn where_parameters(&self) -> impl Iterator<Item = &str> {
-        self.named().skip(self.parameters_before_where())
+        self.parameter_names().skip(self.parameters_before_where())
     }
 
     /// Why there is no syntax tree. Every entry of [`Self::uses`] is `None` in that case.

@@ -10,24 +10,22 @@ use super::text::{Decoded, DecodedOption, storable};
 
 /// An operator action, other than a decision about a single message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-// RENAME Action AuditAction
-pub enum Action {
+pub enum AuditAction {
     Paused,
     Resumed,
     /// Held or outbox messages were scheduled for an immediate retry.
     Retried,
     /// An event was reapplied.
-    // RENAME AppliedAgain Reapplied
-    AppliedAgain,
+    Reapplied,
 }
 
-impl Action {
+impl AuditAction {
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Paused => "paused",
             Self::Resumed => "resumed",
             Self::Retried => "retried",
-            Self::AppliedAgain => "applied again",
+            Self::Reapplied => "applied again",
         }
     }
 }
@@ -51,7 +49,7 @@ pub fn record_audit(
     tx: &mut DbConnection,
     consumer: &str,
     operator: Operator<'_>,
-    action: Action,
+    action: AuditAction,
     subject: &str,
 ) -> QueryResult<()> {
     diesel::insert_into(a::table)
@@ -68,11 +66,10 @@ pub fn record_audit(
 }
 
 /// The entries with this action and subject, oldest first.
-// RENAME deeds_with find_audit_entries
-pub fn deeds_with(
+pub fn find_audit_entries(
     tx: &mut DbConnection,
     consumer: &str,
-    action: Action,
+    action: AuditAction,
     subject: &str,
 ) -> QueryResult<Vec<AuditEntry>> {
     let matching = a::table
@@ -94,8 +91,7 @@ fn to_entry(
 }
 
 /// Up to `limit` actions and decisions, newest first.
-// RENAME last_deeds recent_audit_entries
-pub fn last_deeds(
+pub fn recent_audit_entries(
     tx: &mut DbConnection,
     consumer: &str,
     limit: i64,

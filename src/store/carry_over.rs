@@ -11,13 +11,13 @@ use diesel::migration::Result as MigrationResult;
 use diesel::prelude::*;
 use diesel::result::Error;
 
-use super::claim::{claim, keep_payloads};
+use super::claim::{claim, store_payloads};
 use super::connection::DbConnection;
 use super::held::{HeldMessage, assign_causes};
-use super::retention::forgetting_rules;
+use super::retention::ensure_retention_policy;
 use super::schema::{held_message as h, processed_event_type as t};
 use super::session::with_migration_lock;
-use super::types::{DatedClaim, EventKey, Frame, NewClaim, event_type_number};
+use super::types::{DatedClaim, EventKey, NewClaim, TxContext, event_type_number};
 
 /// The name that a migration gave to the old claims table.
 pub const OLD_CLAIMS: &str = "processed_event_by_text";
@@ -74,7 +74,7 @@ pub fn carry_over(connection: &mut DbConnection) -> MigrationResult<usize> {
     )? > 0
     {}
     let (mut carried, mut reported_at) = (0, Instant::now());
-    while connection.database().has_table(OLD_CLAIMS)? {
+    while connection.backend().has_table(OLD_CLAIMS)? {
         carried += with_migration_lock(connection, |connection| Ok(connection.transaction(step)?))?;
         if reported_at.elapsed() > REPORT_INTERVAL {
             tracing::info!(carried, "moving claims to the new table");
@@ -102,13 +102,13 @@ fn backfill_causes(tx: &mut DbConnection) -> QueryResult<usize> {
 /// Moves one batch of claims and returns its size. If no claims remain, moves the horizons and
 /// drops the old tables.
 fn step(tx: &mut DbConnection) -> QueryResult<usize> {
-    if !tx.database().has_table(OLD_CLAIMS)? {
+    if !tx.backend().has_table(OLD_CLAIMS)? {
         return Ok(0);
     }
     let claims = carry_claims(tx)?;
     if claims == 0 {
         // MySQL commits each DROP implicitly, so an interrupted run may have done the first.
-        if tx.database().has_table("horizon")? {
+        if tx.backend().has_table("horizon")? {
             carry_horizons(tx)?;
             tx.batch_execute("DROP TABLE horizon")?;
         }
@@ -120,7 +120,7 @@ fn step(tx: &mut DbConnection) -> QueryResult<usize> {
 fn carry_horizons(tx: &mut DbConnection) -> QueryResult<()> {
     let all: Vec<(String, String, NaiveDateTime, String)> = horizons::table.load(tx)?;
     for (consumer, event_type, horizon, event_time) in all {
-        forgetting_rules(tx, &consumer, &event_type, Some(&event_time))?;
+        ensure_retention_policy(tx, &consumer, &event_type, Some(&event_time))?;
         diesel::update(t::table.find(event_type_number(&consumer, &event_type)))
             .set(t::horizon.eq(horizon))
             .execute(tx)?;
@@ -141,7 +141,7 @@ fn carry_claims(tx: &mut DbConnection) -> QueryResult<usize> {
         if event_types.contains_key(&names) {
             continue;
         }
-        forgetting_rules(tx, names.0, names.1, None)?;
+        ensure_retention_policy(tx, names.0, names.1, None)?;
         event_types.insert(names, event_type_number(names.0, names.1));
     }
     let claims = old.iter().map(|row| {
@@ -153,7 +153,7 @@ fn carry_claims(tx: &mut DbConnection) -> QueryResult<usize> {
             .map_err(|error| Error::DeserializationError(Box::new(error)))?;
         Ok(NewClaim {
             key,
-            digest: key.seal(digest),
+            digest: key.mask_digest(digest),
             event_type: event_types[&(row.consumer.as_str(), row.event_type.as_str())],
             message_id: &row.message_id,
             occurred_at: row.occurred_at,
@@ -162,15 +162,15 @@ fn carry_claims(tx: &mut DbConnection) -> QueryResult<usize> {
         })
     });
     let claims = claims.collect::<QueryResult<Vec<_>>>()?;
-    claim(tx, &claims, &Frame::default())?;
+    claim(tx, &claims, &TxContext::default())?;
     let dated = claims.iter().filter_map(|claim| {
         let (event_type, key) = (claim.event_type, claim.key);
         Some(DatedClaim { event_type, key, event_time: claim.event_time? })
     });
-    tx.database().index_event_times(&dated.collect::<Vec<_>>())?;
+    tx.backend().index_event_times(&dated.collect::<Vec<_>>())?;
     let payloads = old.iter().zip(&claims);
     let payloads = payloads.filter_map(|(row, claim)| Some((claim.key, row.payload.as_deref()?)));
-    keep_payloads(tx, payloads)?;
+    store_payloads(tx, payloads)?;
     let copied = o::table.filter(
         o::consumer
             .lt(&last.consumer)

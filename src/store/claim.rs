@@ -6,7 +6,7 @@ use diesel::prelude::*;
 
 use super::connection::DbConnection;
 use super::schema::processed_event_payload as k;
-use super::types::{Claim, ClaimResults, EventKey, Frame, NewClaim, NewPayload};
+use super::types::{Claim, ClaimResults, EventKey, NewClaim, NewPayload, TxContext};
 
 /// Claims events, and returns the results in input order. Rows are locked in key order, so two
 /// batches cannot deadlock.
@@ -18,11 +18,11 @@ use super::types::{Claim, ClaimResults, EventKey, Frame, NewClaim, NewPayload};
 pub fn claim(
     connection: &mut DbConnection,
     claims: &[NewClaim<'_>],
-    context: &Frame,
+    context: &TxContext,
 ) -> QueryResult<Vec<Claim>> {
     let mut sorted = claims.to_vec();
     sorted.sort_unstable_by_key(|claim| claim.key);
-    let ClaimResults { fresh, known } = connection.database().claim(&sorted, context)?;
+    let ClaimResults { fresh, known } = connection.backend().claim(&sorted, context)?;
     let result = |claim: &NewClaim<'_>| match known.get(&claim.key) {
         _ if fresh.contains(&claim.key) => Claim::Fresh,
         Some(known) => Claim::Known(*known),
@@ -32,23 +32,21 @@ pub fn claim(
 }
 
 /// Stores the payloads of events that this transaction has claimed.
-// RENAME keep_payloads store_payloads
-pub fn keep_payloads<'a>(
+pub fn store_payloads<'a>(
     tx: &mut DbConnection,
     payloads: impl Iterator<Item = (EventKey, &'a str)>,
 ) -> QueryResult<()> {
-    let kept_at = tx.database().now()?;
+    let kept_at = tx.backend().now()?;
     let kept = |(key, payload): (EventKey, &'a str)| NewPayload {
         event_key: key.bytes.to_vec(),
         payload,
         kept_at,
     };
-    tx.database().insert_payloads(&payloads.map(kept).collect::<Vec<_>>())
+    tx.backend().insert_payloads(&payloads.map(kept).collect::<Vec<_>>())
 }
 
 /// Deletes up to `limit` payloads stored before `before`. Returns the number deleted.
-// RENAME forget_payloads purge_payloads
-pub fn forget_payloads(
+pub fn purge_payloads(
     tx: &mut DbConnection,
     before: NaiveDateTime,
     limit: i64,
@@ -60,14 +58,13 @@ pub fn forget_payloads(
 
 /// Deletes a claim after an operator has confirmed that its event had no effect. A claim made after
 /// `until` is kept, because the confirmation does not cover it.
-// RENAME forget_claim revoke_claim
-pub fn forget_claim(
+pub fn revoke_claim(
     tx: &mut DbConnection,
     key: &EventKey,
     until: NaiveDateTime,
-    context: &Frame,
+    context: &TxContext,
 ) -> QueryResult<()> {
-    if tx.database().delete_claim(key, until, context)? > 0 {
+    if tx.backend().delete_claim(key, until, context)? > 0 {
         diesel::delete(k::table.find(key.bytes.as_slice())).execute(tx)?;
     }
     Ok(())

@@ -4,7 +4,7 @@
 use diesel::connection::TransactionManager;
 use diesel::prelude::*;
 
-use super::backend::info::Kind;
+use super::backend::info::BackendInfo;
 #[cfg(feature = "mysql")]
 use super::backend::mysql;
 #[cfg(feature = "postgres")]
@@ -24,8 +24,7 @@ pub const SCHEMES: &[(&str, &str)] = &[
 ];
 
 /// The backends compiled into this build.
-// RENAME KINDS BACKENDS
-pub static KINDS: &[&Kind] = &[
+pub static BACKENDS: &[&BackendInfo] = &[
     #[cfg(feature = "sqlite")]
     &sqlite::KIND,
     #[cfg(feature = "postgres")]
@@ -57,7 +56,10 @@ pub enum DbConnection {
 }
 
 impl DbConnection {
-    pub(super) fn open(kind: &Kind, connection_string: &str) -> Result<Self, ConnectionError> {
+    pub(super) fn open(
+        kind: &BackendInfo,
+        connection_string: &str,
+    ) -> Result<Self, ConnectionError> {
         match kind.feature {
             #[cfg(feature = "sqlite")]
             "sqlite" => sqlite::open(connection_string).map(Self::Sqlite),
@@ -69,8 +71,7 @@ impl DbConnection {
         }
     }
 
-    // RENAME database backend
-    pub(crate) fn database(&mut self) -> &mut dyn Backend {
+    pub(crate) fn backend(&mut self) -> &mut dyn Backend {
         match self {
             #[cfg(feature = "sqlite")]
             Self::Sqlite(inner) => inner,
@@ -87,7 +88,7 @@ impl DbConnection {
 pub trait Connection: Sized + 'static {
     /// The backend that this type requires, if any.
     #[doc(hidden)]
-    const KIND: Option<&'static Kind>;
+    const KIND: Option<&'static BackendInfo>;
 
     /// Downcasts `tx`. Returns `None` if it belongs to another backend.
     #[doc(hidden)]
@@ -99,18 +100,18 @@ pub trait Connection: Sized + 'static {
 }
 
 impl Connection for DbConnection {
-    const KIND: Option<&'static Kind> = None;
+    const KIND: Option<&'static BackendInfo> = None;
 
     fn within(tx: &mut DbConnection) -> Option<&mut Self> {
         Some(tx)
     }
 
     fn has_ended(&mut self) -> bool {
-        transaction_depth(self) == Ok(0) || self.database().has_ended()
+        transaction_depth(self) == Ok(0) || self.backend().has_ended()
     }
 }
 
-type RequiredBackend = Option<&'static Kind>;
+type RequiredBackend = Option<&'static BackendInfo>;
 
 macro_rules! connections {
     ($($feature:literal $module:ident $variant:ident $connection:ident;)*) => {$(

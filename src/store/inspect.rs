@@ -2,7 +2,7 @@
 
 use diesel::prelude::*;
 
-use super::audit::{Action, AuditEntry, deeds_with};
+use super::audit::{AuditAction, AuditEntry, find_audit_entries};
 use super::connection::DbConnection;
 use super::held::{HeldBrief, HeldDecision, decisions};
 use super::schema::held_message as h;
@@ -10,8 +10,7 @@ use super::text::storable;
 use super::types::{EventKey, StoredClaim};
 
 /// Limits the held messages returned, because a faulty producer may give all events the same id.
-// RENAME MAX_HELD MAX_INSPECTED_HELD
-pub const MAX_HELD: usize = 50;
+pub const MAX_INSPECTED_HELD: usize = 50;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct EventRecord {
@@ -20,23 +19,27 @@ pub struct EventRecord {
     /// The first [`MAX_INSPECTED_HELD`] held messages with this event id.
     pub held: Vec<HeldBrief>,
     pub decisions: Vec<HeldDecision>,
-    // RENAME again reapplications
-    pub again: Vec<AuditEntry>,
+    pub reapplications: Vec<AuditEntry>,
 }
 
 pub fn inspect(tx: &mut DbConnection, consumer: &str, event_id: &str) -> QueryResult<EventRecord> {
     let key = EventKey::new(consumer, event_id);
-    let mut claim = tx.database().find_claim(&key)?;
+    let mut claim = tx.backend().find_claim(&key)?;
     if let Some(StoredClaim { claim, .. }) = &mut claim {
-        claim.digest = key.open(claim.digest);
+        claim.digest = key.unmask_digest(claim.digest);
     }
     let held = h::table
         .filter(h::consumer.eq(consumer))
         .filter(h::event_id.eq(storable(tx, event_id)?))
         .order(h::id)
-        .limit(MAX_HELD as i64)
+        .limit(MAX_INSPECTED_HELD as i64)
         .select(HeldBrief::as_select())
         .load(tx)?;
-    let again = deeds_with(tx, consumer, Action::AppliedAgain, event_id)?;
-    Ok(EventRecord { claim, held, decisions: decisions(tx, consumer, event_id)?, again })
+    let again = find_audit_entries(tx, consumer, AuditAction::Reapplied, event_id)?;
+    Ok(EventRecord {
+        claim,
+        held,
+        decisions: decisions(tx, consumer, event_id)?,
+        reapplications: again,
+    })
 }

@@ -52,14 +52,14 @@ pub enum TablesState {
 /// Fails if a newer release has migrated the tables.
 pub fn migrate(connection: &mut DbConnection) -> MigrationResult<MigrationStatus> {
     if let TablesState::Newer(version) = tables_state(connection)? {
-        return Err(newer_tables(version).into());
+        return Err(newer_tables_message(version).into());
     }
     let applied = with_migration_lock(connection, run_pending)?;
     Ok(MigrationStatus { applied, carried: carry_over(connection)? })
 }
 
 fn run_pending(connection: &mut DbConnection) -> MigrationResult<Vec<String>> {
-    let migrations = ordered(&connection.database().migrations())?;
+    let migrations = ordered(&connection.backend().migrations())?;
     create_history(connection, &migrations)?;
     let done = history(connection, HISTORY)?;
     let mut applied = Vec::new();
@@ -83,7 +83,7 @@ fn create_history(
     connection: &mut DbConnection,
     migrations: &[BoxedMigration],
 ) -> MigrationResult<()> {
-    if connection.database().has_table(HISTORY)? {
+    if connection.backend().has_table(HISTORY)? {
         return Ok(());
     }
     let create = format!(
@@ -93,8 +93,8 @@ fn create_history(
     connection.batch_execute(&create)?;
     // Renamed only once it is filled, because MySQL commits each DDL statement implicitly.
     let rename = format!("ALTER TABLE {HISTORY}_new RENAME TO {HISTORY}");
-    if !connection.database().has_table("held_message")?
-        || !connection.database().has_table(USER_HISTORY)?
+    if !connection.backend().has_table("held_message")?
+        || !connection.backend().has_table(USER_HISTORY)?
     {
         return Ok(connection.batch_execute(&rename)?);
     }
@@ -124,12 +124,11 @@ fn history(connection: &mut DbConnection, table: &str) -> QueryResult<HashSet<St
 }
 
 /// The names of the user's pending migrations, oldest first. Read-only.
-// RENAME pending_of_user pending_user_migrations
-pub fn pending_of_user(
+pub fn pending_user_migrations(
     connection: &mut DbConnection,
     migrations: &EmbeddedMigrations,
 ) -> MigrationResult<Vec<String>> {
-    let done = if connection.database().has_table(USER_HISTORY)? {
+    let done = if connection.backend().has_table(USER_HISTORY)? {
         history(connection, USER_HISTORY)?
     } else {
         HashSet::new()
@@ -145,12 +144,13 @@ pub fn migrate_user(
     store: &Store,
     migrations: &EmbeddedMigrations,
 ) -> MigrationResult<Vec<String>> {
-    let pending = store.run_alone(|connection| pending_of_user(connection, migrations))??;
+    let pending =
+        store.run_alone(|connection| pending_user_migrations(connection, migrations))??;
     if pending.is_empty() {
         return Ok(pending);
     }
     let run = |connection: &mut DbConnection| {
-        let pending = pending_of_user(connection, migrations)?;
+        let pending = pending_user_migrations(connection, migrations)?;
         connection.run_pending_migrations(Borrowed(migrations))?;
         Ok(pending)
     };
@@ -174,8 +174,7 @@ impl MigrationSource<MultiBackend> for Borrowed<'_> {
 }
 
 /// The error message for [`TablesState::Newer`].
-// RENAME newer_tables newer_tables_message
-pub fn newer_tables(version: i32) -> String {
+pub fn newer_tables_message(version: i32) -> String {
     format!(
         "hapax's tables were made by a newer hapax (table version {version}; this build supports \
          {TABLES_VERSION}); upgrade hapax"
@@ -183,9 +182,9 @@ pub fn newer_tables(version: i32) -> String {
 }
 
 pub fn tables_state(connection: &mut DbConnection) -> QueryResult<TablesState> {
-    if !connection.database().has_table("hapax_tables")?
-        || !connection.database().has_table(HISTORY)?
-        || connection.database().has_table(OLD_CLAIMS)?
+    if !connection.backend().has_table("hapax_tables")?
+        || !connection.backend().has_table(HISTORY)?
+        || connection.backend().has_table(OLD_CLAIMS)?
     {
         return Ok(TablesState::Old);
     }
@@ -201,7 +200,7 @@ pub fn tables_state(connection: &mut DbConnection) -> QueryResult<TablesState> {
 
 fn has_pending(connection: &mut DbConnection) -> QueryResult<bool> {
     let done = history(connection, HISTORY)?;
-    let all = ordered(&connection.database().migrations()).expect("the migrations are embedded");
+    let all = ordered(&connection.backend().migrations()).expect("the migrations are embedded");
     Ok(all.iter().any(|migration| !done.contains(&migration.name().version().to_string())))
 }
 

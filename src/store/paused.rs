@@ -5,15 +5,14 @@ use std::collections::BTreeMap;
 use chrono::NaiveDateTime;
 use diesel::prelude::*;
 
-use super::audit::{Action, record_audit};
+use super::audit::{AuditAction, record_audit};
 use super::connection::DbConnection;
 use super::held::{Operator, reset_retry_deadlines};
 use super::schema::hapax_paused as p;
 use super::text::{Decoded, storable};
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-// RENAME Subject PauseSubject
-pub enum Subject {
+pub enum PauseSubject {
     /// A paused queue is not polled.
     Queue(String),
     /// Events of a paused type are held without an attempt.
@@ -22,7 +21,7 @@ pub enum Subject {
     Target(String),
 }
 
-impl Subject {
+impl PauseSubject {
     pub fn name(&self) -> &str {
         match self {
             Self::Queue(name) | Self::EventType(name) | Self::Target(name) => name,
@@ -30,7 +29,7 @@ impl Subject {
     }
 }
 
-impl std::fmt::Display for Subject {
+impl std::fmt::Display for PauseSubject {
     /// The format of the column `subject`.
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
@@ -41,7 +40,7 @@ impl std::fmt::Display for Subject {
     }
 }
 
-impl std::str::FromStr for Subject {
+impl std::str::FromStr for PauseSubject {
     type Err = ();
 
     fn from_str(text: &str) -> Result<Self, ()> {
@@ -58,7 +57,7 @@ impl std::str::FromStr for Subject {
 pub fn pause(
     tx: &mut DbConnection,
     consumer: &str,
-    subject: &Subject,
+    subject: &PauseSubject,
     operator: Operator<'_>,
 ) -> QueryResult<bool> {
     let subject = subject.to_string();
@@ -66,7 +65,7 @@ pub fn pause(
     if p::table.find(key).select(p::paused_at).first::<NaiveDateTime>(tx).optional()?.is_some() {
         return Ok(false);
     }
-    let now = tx.database().now()?;
+    let now = tx.backend().now()?;
     diesel::insert_into(p::table)
         .values((
             p::consumer.eq(consumer),
@@ -75,7 +74,7 @@ pub fn pause(
             p::paused_at.eq(now),
         ))
         .execute(tx)?;
-    record_audit(tx, consumer, operator, Action::Paused, &subject)?;
+    record_audit(tx, consumer, operator, AuditAction::Paused, &subject)?;
     Ok(true)
 }
 
@@ -83,17 +82,17 @@ pub fn pause(
 pub fn resume(
     tx: &mut DbConnection,
     consumer: &str,
-    resumed: &Subject,
+    resumed: &PauseSubject,
     operator: Operator<'_>,
 ) -> QueryResult<bool> {
     let subject = resumed.to_string();
     if diesel::delete(p::table.find((consumer, storable(tx, &subject)?))).execute(tx)? == 0 {
         return Ok(false);
     }
-    if let Subject::EventType(event_type) = resumed {
+    if let PauseSubject::EventType(event_type) = resumed {
         reset_retry_deadlines(tx, consumer, event_type)?;
     }
-    record_audit(tx, consumer, operator, Action::Resumed, &subject)?;
+    record_audit(tx, consumer, operator, AuditAction::Resumed, &subject)?;
     Ok(true)
 }
 
@@ -103,7 +102,7 @@ pub fn paused_targets(
     consumer: &str,
 ) -> QueryResult<BTreeMap<String, NaiveDateTime>> {
     let target = |(subject, _, since): (String, String, _)| match subject.parse() {
-        Ok(Subject::Target(name)) => Some((name, since)),
+        Ok(PauseSubject::Target(name)) => Some((name, since)),
         _ => None,
     };
     Ok(paused(tx, consumer)?.into_iter().filter_map(target).collect())

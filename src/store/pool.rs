@@ -10,11 +10,11 @@ use diesel::result::QueryResult;
 use r2d2::{HandleError, ManageConnection, Pool};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-use super::backend::info::Kind;
+use super::backend::info::BackendInfo;
 use super::connection::DbConnection;
 use super::session::Session;
 use super::time_zone;
-use super::types::{Abort, Aborted, DatabaseError, ErrorClass, Frame};
+use super::types::{Abort, Aborted, DatabaseError, ErrorClass, TxContext};
 use super::url::DatabaseUrl;
 use crate::event::Zone;
 
@@ -85,7 +85,7 @@ impl Store {
     }
 
     /// The properties of the database backend.
-    pub fn kind(&self) -> &'static Kind {
+    pub fn kind(&self) -> &'static BackendInfo {
         self.url.kind()
     }
 
@@ -103,7 +103,7 @@ impl Store {
     }
 
     pub(super) fn default_zone(&self) -> Result<Option<Zone>, TransactionError> {
-        Ok(time_zone::identify(&self.read_here(|tx| tx.database().sample_default_zone())?))
+        Ok(time_zone::identify(&self.read_here(|tx| tx.backend().sample_default_zone())?))
     }
 
     /// The maximum number of concurrent database tasks.
@@ -165,7 +165,7 @@ impl Store {
         &self,
         work: impl FnOnce(&mut DbConnection) -> QueryResult<T>,
     ) -> Result<T, TransactionError> {
-        let work = |tx: &mut DbConnection, _: &mut Frame| -> Result<Infallible, Abort<T>> {
+        let work = |tx: &mut DbConnection, _: &mut TxContext| -> Result<Infallible, Abort<T>> {
             Err(Abort::Refused(work(tx)?))
         };
         match self.transact_framed(self.frame(), work)? {
@@ -180,16 +180,16 @@ impl Store {
         &self,
         work: impl FnOnce(&mut DbConnection) -> QueryResult<T>,
     ) -> Result<T, TransactionError> {
-        self.transact_with(Frame { only_reads: true, ..self.frame() }, |tx, _| work(tx))
+        self.transact_with(TxContext { read_only: true, ..self.frame() }, |tx, _| work(tx))
     }
 
     /// Runs `work` once on the current thread, in a transaction with a custom context.
     pub fn transact_with<T>(
         &self,
-        context: Frame,
-        work: impl FnOnce(&mut DbConnection, &mut Frame) -> QueryResult<T>,
+        context: TxContext,
+        work: impl FnOnce(&mut DbConnection, &mut TxContext) -> QueryResult<T>,
     ) -> Result<T, TransactionError> {
-        let work = |tx: &mut DbConnection, context: &mut Frame| {
+        let work = |tx: &mut DbConnection, context: &mut TxContext| {
             work(tx, context).map_err(Abort::<Infallible>::from)
         };
         match self.transact_framed(context, work)? {
@@ -205,21 +205,21 @@ impl Store {
         limit: Duration,
         work: impl FnOnce(&mut DbConnection) -> QueryResult<T> + Send + 'static,
     ) -> Result<T, TransactionError> {
-        let context = Frame { only_reads: true, ..Frame::new(limit) };
+        let context = TxContext { read_only: true, ..TxContext::new(limit) };
         self.run(move |store| store.transact_with(context, |tx, _| work(tx))).await?
     }
 
     /// The default context, for a transaction that claims no events.
-    pub fn frame(&self) -> Frame {
-        Frame::new(STATEMENT_TIMEOUT)
+    pub fn frame(&self) -> TxContext {
+        TxContext::new(STATEMENT_TIMEOUT)
     }
 
     /// Like [`Self::transact_with`], but `work` can roll back with its own error type. The outer
     /// error means that no connection was available.
     pub fn transact_framed<T, R>(
         &self,
-        context: Frame,
-        work: impl FnOnce(&mut DbConnection, &mut Frame) -> Result<T, Abort<R>>,
+        context: TxContext,
+        work: impl FnOnce(&mut DbConnection, &mut TxContext) -> Result<T, Abort<R>>,
     ) -> Result<Result<T, Aborted<R>>, StoreError> {
         loop {
             let mut session = self.pool.get().map_err(|error| self.connect_error(error))?;

@@ -22,7 +22,7 @@ pub fn record_id_settings(
     settings: &str,
 ) -> QueryResult<Option<String>> {
     let previous = recorded_id_settings(tx, consumer, queue)?;
-    let values = (q::id_settings.eq(settings), q::recorded_at.eq(tx.database().now()?));
+    let values = (q::id_settings.eq(settings), q::recorded_at.eq(tx.backend().now()?));
     match &previous {
         Some(previous) if previous == settings => 0,
         Some(_) => diesel::update(q::table.find((consumer, queue))).set(values).execute(tx)?,

@@ -39,14 +39,14 @@ impl RetentionPolicy {
 
 /// Runs [`ensure_retention_policy`] in its own transaction. Retries once, because another instance
 /// may insert the event type concurrently. Blocks.
-// RENAME agree_on_rules sync_retention_policy
-pub fn agree_on_rules(
+pub fn sync_retention_policy(
     store: &Store,
     consumer: &str,
     event_type: &str,
     event_time: Option<&str>,
 ) -> Result<RetentionPolicy, TransactionError> {
-    let ensure = |tx: &mut DbConnection| forgetting_rules(tx, consumer, event_type, event_time);
+    let ensure =
+        |tx: &mut DbConnection| ensure_retention_policy(tx, consumer, event_type, event_time);
     store.transact_here(ensure).or_else(|_| store.transact_here(ensure))
 }
 
@@ -54,8 +54,7 @@ pub fn agree_on_rules(
 /// `event_time` replaces the stored one only if no claim or horizon depends on the stored one.
 ///
 /// Fails with a unique violation if another instance inserts the type concurrently.
-// RENAME forgetting_rules ensure_retention_policy
-pub fn forgetting_rules(
+pub fn ensure_retention_policy(
     tx: &mut DbConnection,
     consumer: &str,
     event_type: &str,
@@ -68,7 +67,7 @@ pub fn forgetting_rules(
         Some(RetentionPolicy { event_time: Some(known), horizon }) => {
             event_time.is_none_or(|wanted| wanted == known)
                 || horizon.is_some()
-                || tx.database().nth_latest_event_time(id, 0)?.is_some()
+                || tx.backend().nth_latest_event_time(id, 0)?.is_some()
         }
         _ => event_time.is_none(),
     };
@@ -121,11 +120,11 @@ pub fn advance_horizon(
     let known: Option<Option<NaiveDateTime>> =
         t::table.find(id).select(t::horizon).first(tx).optional()?;
     let Some(before) = known else { return Ok(None) };
-    let Some(recent_event_time) = tx.database().nth_latest_event_time(id, IGNORED_NEWEST_CLAIMS)?
+    let Some(recent_event_time) = tx.backend().nth_latest_event_time(id, IGNORED_NEWEST_CLAIMS)?
     else {
         return Ok(before);
     };
-    let latest = recent_event_time.min(tx.database().now()?);
+    let latest = recent_event_time.min(tx.backend().now()?);
     let Some(horizon) = next_horizon(before, latest, keep_for) else { return Ok(before) };
     let behind = t::table.find(id).filter(t::horizon.is_null().or(t::horizon.lt(horizon)));
     diesel::update(behind).set(t::horizon.eq(horizon)).execute(tx)?;
@@ -155,7 +154,7 @@ pub fn delete_claims(
     horizon: NaiveDateTime,
     limit: i64,
 ) -> QueryResult<usize> {
-    tx.database().delete_claims(event_type_number(consumer, event_type), horizon, limit)
+    tx.backend().delete_claims(event_type_number(consumer, event_type), horizon, limit)
 }
 
 #[cfg(test)]

@@ -15,18 +15,17 @@ pub struct Scratch {
 impl Scratch {
     /// Describes a scratch schema on the server at `url`. `name` is used unquoted in SQL, so it
     /// must contain only letters, digits and underscores.
-    // RENAME beside new
-    pub fn beside(url: &DatabaseUrl, name: &str) -> Self {
+    pub fn new(url: &DatabaseUrl, name: &str) -> Self {
         Self { url: url.scratch_url(name), name: name.to_owned() }
     }
 
     /// Creates the schema, and checks that [`Self::url`] selects it. `parent` is a connection to
     /// the user's own database.
     pub fn create(&self, parent: &mut DbConnection) -> QueryResult<()> {
-        parent.database().create_scratch_schema(&self.name)?;
+        parent.backend().create_scratch_schema(&self.name)?;
         let reason = match self.url.open() {
             Ok(mut connection) => {
-                if connection.database().uses_scratch_schema(&self.name)? {
+                if connection.backend().uses_scratch_schema(&self.name)? {
                     return Ok(());
                 }
                 "a proxy ignored the scratch schema and connected to your own tables".to_owned()
@@ -40,11 +39,11 @@ impl Scratch {
 
     /// Drops the schema and its contents.
     pub fn remove(&self, parent: &mut DbConnection) -> QueryResult<()> {
-        parent.database().drop_scratch_schema(&self.name, &self.url.connection_string())
+        parent.backend().drop_scratch_schema(&self.name, &self.url.connection_string())
     }
 
     /// Terminates all other sessions in the schema. Returns the number terminated.
     pub fn end_sessions(&self, parent: &mut DbConnection) -> QueryResult<usize> {
-        parent.database().end_sessions(&self.name)
+        parent.backend().end_sessions(&self.name)
     }
 }

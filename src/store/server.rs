@@ -12,12 +12,11 @@ pub fn server_time_zone(store: &Store) -> Option<Zone> {
 
 /// The maximum number of concurrent connections for this user; `None` if unlimited.
 pub fn connection_limit(tx: &mut DbConnection) -> diesel::QueryResult<Option<u32>> {
-    let limit = tx.database().connection_limit()?;
+    let limit = tx.backend().connection_limit()?;
     Ok(limit.and_then(|limit| limit.try_into().ok()))
 }
 
 /// One warning for each server setting that would break a guarantee of hapax.
-// RENAME concerns server_warnings
-pub fn concerns(tx: &mut DbConnection) -> diesel::QueryResult<Vec<String>> {
-    tx.database().warnings()
+pub fn server_warnings(tx: &mut DbConnection) -> diesel::QueryResult<Vec<String>> {
+    tx.backend().warnings()
 }

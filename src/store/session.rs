@@ -11,7 +11,7 @@ use diesel::result::{ConnectionError, Error, QueryResult};
 
 use super::connection::{Connection as _, DbConnection, transaction_depth};
 use super::types::{
-    Abort, Aborted, DatabaseError, ErrorClass, Frame, NotCommitted, classify_common,
+    Abort, Aborted, DatabaseError, ErrorClass, NotCommitted, TxContext, classify_common,
 };
 use super::url::DatabaseUrl;
 
@@ -36,7 +36,7 @@ pub struct Session {
 impl Session {
     pub(super) fn open(url: &DatabaseUrl) -> Result<Self, ConnectionError> {
         let mut connection = url.open()?;
-        let database = connection.database();
+        let database = connection.backend();
         let session_state = database
             .init_session(&url.connection_string())
             .and_then(|session_state| database.verify(&session_state).map(|()| session_state))
@@ -60,7 +60,7 @@ impl Session {
         let is_recent = self.used_at.elapsed() < SKIP_CHECK_WITHIN;
         // If BEGIN fails on a new connection, trying other connections would not help.
         self.skipped_check = is_recent && self.was_used;
-        if is_recent { Ok(()) } else { self.connection.database().verify(&self.session_state) }
+        if is_recent { Ok(()) } else { self.connection.backend().verify(&self.session_state) }
     }
 
     /// Called on return to the pool. A panic breaks the session, because its transaction stays
@@ -72,15 +72,17 @@ impl Session {
 
     /// Begins a transaction that [`Self::finish`] must end. Returns `None` if the connection has
     /// died since its last use, in which case the caller should take another.
-    pub(super) fn begin(&mut self, context: &Frame) -> Option<Result<(), DatabaseError>> {
+    pub(super) fn begin(&mut self, context: &TxContext) -> Option<Result<(), DatabaseError>> {
         let Err(error) =
-            self.connection.database().begin(&mut self.session_state, &self.zone, context)
+            self.connection.backend().begin(&mut self.session_state, &self.zone, context)
         else {
             return Some(Ok(()));
         };
         self.is_poisoned = true;
         let error = self.classified(error);
-        if self.skipped_check && matches!(error.class, ErrorClass::Lost | ErrorClass::Down) {
+        if self.skipped_check
+            && matches!(error.class, ErrorClass::ConnectionLost | ErrorClass::Unavailable)
+        {
             None
         } else {
             Some(Err(error))
@@ -92,14 +94,14 @@ impl Session {
     /// is unknown.
     pub(super) fn finish<T, R>(
         &mut self,
-        mut context: Frame,
-        work: impl FnOnce(&mut DbConnection, &mut Frame) -> Result<T, Abort<R>>,
+        mut context: TxContext,
+        work: impl FnOnce(&mut DbConnection, &mut TxContext) -> Result<T, Abort<R>>,
     ) -> Result<T, Aborted<R>> {
         let result = work(&mut self.connection, &mut context);
-        let aborted = match (result, still_open(&mut self.connection)) {
+        let aborted = match (result, ensure_transaction_open(&mut self.connection)) {
             (Err(Abort::Refused(refusal)), _) => Aborted::Refused(refusal),
             (Ok(value), Ok(())) => {
-                match self.connection.database().commit(&self.session_state, &context) {
+                match self.connection.backend().commit(&self.session_state, &context) {
                     Ok(()) => return Ok(value),
                     Err(error) => Aborted::Database(self.classified(error)),
                 }
@@ -108,22 +110,22 @@ impl Session {
             (Err(Abort::Database(error)), open) => {
                 let error = self.classified(error);
                 let has_ended = match (open, error.class) {
-                    (_, ErrorClass::Down | ErrorClass::Lost) => false,
-                    (Err(ended), _) => NotCommitted::EndedWithin.is_in(&ended),
+                    (_, ErrorClass::Unavailable | ErrorClass::ConnectionLost) => false,
+                    (Err(ended), _) => NotCommitted::EndedByApplier.matches(&ended),
                     // A deadlock rolls the transaction back, so the outcome is not in doubt.
                     (Ok(()), ErrorClass::Contended) => false,
-                    (Ok(()), _) => self.connection.database().has_ended_surely(),
+                    (Ok(()), _) => self.connection.backend().has_ended_on_server(),
                 };
                 Aborted::Database(if has_ended {
-                    self.classified(NotCommitted::EndedWithin.into_error())
+                    self.classified(NotCommitted::EndedByApplier.into_error())
                 } else {
                     error
                 })
             }
         };
         self.roll_back();
-        if !context.claims.is_empty() && self.connection.database().was_committed(&context) {
-            let ended = self.classified(NotCommitted::EndedWithin.into_error());
+        if !context.claims.is_empty() && self.connection.backend().was_committed(&context) {
+            let ended = self.classified(NotCommitted::EndedByApplier.into_error());
             return Err(Aborted::Database(ended));
         }
         Err(aborted)
@@ -132,9 +134,9 @@ impl Session {
     fn classified(&mut self, error: Error) -> DatabaseError {
         let class = match classify_common(&error) {
             Some(class) => class,
-            None => self.connection.database().class_of(&error),
+            None => self.connection.backend().classify(&error),
         };
-        self.is_poisoned |= NotCommitted::Moved.is_in(&error);
+        self.is_poisoned |= NotCommitted::FileReplaced.matches(&error);
         DatabaseError { class, error }
     }
 
@@ -150,8 +152,7 @@ impl Session {
 }
 
 /// Appends every later statement to `queries`, until the connection's instrumentation is replaced.
-// RENAME overhear capture_queries
-pub fn overhear(tx: &mut DbConnection, queries: &Arc<Mutex<Vec<String>>>) {
+pub fn capture_queries(tx: &mut DbConnection, queries: &Arc<Mutex<Vec<String>>>) {
     let queries = queries.clone();
     tx.set_instrumentation(move |event: InstrumentationEvent<'_>| {
         if let InstrumentationEvent::StartQuery { query, .. } = event {
@@ -162,11 +163,10 @@ pub fn overhear(tx: &mut DbConnection, queries: &Arc<Mutex<Vec<String>>>) {
 
 /// Fails with [`NotCommitted`] if the transaction has ended or a nested one is open. Call this
 /// after applier code and before further writes, which could otherwise be autocommitted.
-// RENAME still_open ensure_transaction_open
-pub fn still_open(connection: &mut DbConnection) -> QueryResult<()> {
+pub fn ensure_transaction_open(connection: &mut DbConnection) -> QueryResult<()> {
     match transaction_depth(connection)? {
         2.. => Err(NotCommitted::NestedLeftOpen.into_error()),
-        _ if connection.has_ended() => Err(NotCommitted::EndedWithin.into_error()),
+        _ if connection.has_ended() => Err(NotCommitted::EndedByApplier.into_error()),
         _ => Ok(()),
     }
 }
@@ -176,10 +176,10 @@ pub fn with_migration_lock<T>(
     connection: &mut DbConnection,
     work: impl FnOnce(&mut DbConnection) -> MigrationResult<T>,
 ) -> MigrationResult<T> {
-    connection.database().acquire_migration_lock()?;
-    let broken = connection.database().foreign_key_violations()?;
+    connection.backend().acquire_migration_lock()?;
+    let broken = connection.backend().foreign_key_violations()?;
     let mut result = work(connection);
-    if result.is_ok() && connection.database().foreign_key_violations()? > broken {
+    if result.is_ok() && connection.backend().foreign_key_violations()? > broken {
         let text = "the migration leaves rows that violate a foreign key; SQLite does not \
             cascade deletes during migrations, so delete these rows in the migration too";
         result = Err(text.into());

@@ -13,7 +13,7 @@ use super::connection::{DbConnection, MultiBackend, MultiRawValue};
 /// The form in which `text` is written and looked up.
 pub fn storable(tx: &mut DbConnection, text: &str) -> QueryResult<String> {
     let mut text = text.to_owned();
-    tx.database().make_storable(vec![&mut text])?;
+    tx.backend().make_storable(vec![&mut text])?;
     Ok(text)
 }
 

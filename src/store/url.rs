@@ -6,8 +6,8 @@ use diesel::result::ConnectionError;
 use secrecy::{ExposeSecret, SecretString};
 use serde::Deserialize;
 
-use super::backend::info::Kind;
-use super::connection::{DbConnection, KINDS, SCHEMES};
+use super::backend::info::BackendInfo;
+use super::connection::{BACKENDS, DbConnection, SCHEMES};
 use crate::event::Zone;
 
 /// The URL parameters that select a server or schema.
@@ -18,7 +18,7 @@ const LOCATION_PARAMETERS: [&str; 5] = ["host", "hostaddr", "options", "port", "
 #[derive(Clone, Deserialize)]
 #[serde(try_from = "String")]
 pub struct DatabaseUrl {
-    kind: &'static Kind,
+    kind: &'static BackendInfo,
     secret: SecretString,
     time_zone: Option<Zone>,
 }
@@ -54,7 +54,7 @@ pub enum DatabaseUrlError {
 
 impl DatabaseUrl {
     /// The properties of the backend that the scheme selects.
-    pub fn kind(&self) -> &'static Kind {
+    pub fn kind(&self) -> &'static BackendInfo {
         self.kind
     }
 
@@ -104,8 +104,7 @@ impl DatabaseUrl {
 
     /// Identifies the server, database and schema, regardless of credentials and other options.
     #[cfg(feature = "cli")]
-    // RENAME place location
-    pub(crate) fn place(&self) -> String {
+    pub(crate) fn location(&self) -> String {
         let Ok(mut url) = url::Url::parse(self.expose()) else { return self.connection_string() };
         _ = url.set_username("");
         _ = url.set_password(None);
@@ -187,7 +186,7 @@ impl TryFrom<String> for DatabaseUrl {
             let shown = if url.contains("://") { scheme } else { "" };
             return Err(DatabaseUrlError::UnknownScheme(shown.to_owned()));
         };
-        let kind = KINDS.iter().find(|kind| kind.feature == *feature);
+        let kind = BACKENDS.iter().find(|kind| kind.feature == *feature);
         let kind = *kind.ok_or(DatabaseUrlError::NotBuilt(feature))?;
         if kind.is_server && !has_encoded_user(&url) {
             return Err(DatabaseUrlError::NotEncoded);
@@ -297,7 +296,7 @@ mod tests {
     #[cfg(all(feature = "cli", feature = "postgres"))]
     #[test]
     fn location_depends_on_server_and_schema_but_not_on_credentials() {
-        let place = |url: &str| url.parse::<DatabaseUrl>().unwrap().place();
+        let place = |url: &str| url.parse::<DatabaseUrl>().unwrap().location();
         let first = place("postgres://a:x@h/d?options=-csearch_path%3Dold&sslmode=require");
         assert_eq!(first, place("postgres://b@h/d?options=-csearch_path%3Dold"));
         for other in [

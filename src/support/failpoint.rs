@@ -25,8 +25,7 @@ pub enum FailAction {
     /// Block the thread for this duration.
     Pause(Duration),
     /// Treat the completed operation as failed.
-    // RENAME LoseAnswer LoseResponse
-    LoseAnswer,
+    LoseResponse,
 }
 
 struct Armed {
@@ -62,6 +61,6 @@ pub fn reach(point: FailPoint) -> bool {
             std::thread::sleep(duration);
             false
         }
-        FailAction::LoseAnswer => true,
+        FailAction::LoseResponse => true,
     }
 }

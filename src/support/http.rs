@@ -54,8 +54,7 @@ impl Connections {
     }
 
     /// Creates a separate pool with the same settings.
-    // RENAME anew separate_pool
-    pub fn anew(&self) -> Self {
+    pub fn separate_pool(&self) -> Self {
         let settings = self.settings.clone();
         Self::with(self.max_age, self.is_local, settings)
             .expect("the settings already built a client")

@@ -285,15 +285,15 @@ impl Metrics {
 
     /// `queues` and `event_types` must be in the scheduler's order.
     pub fn set_scheduler(&self, queues: &[String], event_types: &[String], status: &Status) {
-        self.in_memory.set(status.memory as i64);
+        self.in_memory.set(status.in_memory as i64);
         for (queue, messages) in queues.iter().zip(&status.queues) {
             self.in_flight.get_or_create(&[("queue", Label::new(queue))]).set(*messages as i64);
         }
         for (event_type, status) in event_types.iter().zip(&status.types) {
             let labels = [("event_type", Label::new(event_type))];
             self.waiting.get_or_create(&labels).set(status.waiting as i64);
-            self.suspended.get_or_create(&labels).set(i64::from(status.is_closed));
-            self.hung.get_or_create(&labels).set(status.frozen as i64);
+            self.suspended.get_or_create(&labels).set(i64::from(status.is_suspended));
+            self.hung.get_or_create(&labels).set(status.hung as i64);
         }
     }
 

@@ -10,7 +10,7 @@ use tokio::task::JoinHandle;
 
 use super::observation::Observation;
 use crate::config;
-use crate::event::{SpanPlace, Tracing};
+use crate::event::{SpanIds, Tracing};
 use crate::support::http::{Connections, with_causes};
 
 /// Capacity of the export buffer. Further spans are dropped.
@@ -30,7 +30,7 @@ enum Kind {
 }
 
 struct Span {
-    context: SpanPlace,
+    context: SpanIds,
     kind: Kind,
     name: String,
     took: Duration,
@@ -98,7 +98,7 @@ impl Traces {
             Observation::NotSent { target, event_id, key, traceparent, reason } => {
                 if let Some(context) = self.tracing.of_message(event_id, *traceparent, key) {
                     // The message's own span ID is reserved for the successful attempt.
-                    let context = SpanPlace { span: rand::random(), ..context };
+                    let context = SpanIds { span: rand::random(), ..context };
                     self.send(context, target, Duration::ZERO, Some((*reason).to_owned()));
                 }
             }
@@ -107,19 +107,19 @@ impl Traces {
     }
 
     /// Records one attempt as a child of the event's span.
-    fn apply(&self, parent: SpanPlace, event_type: &str, took: Duration, error: Option<String>) {
-        let context = SpanPlace { span: rand::random(), parent: Some(parent.span), ..parent };
+    fn apply(&self, parent: SpanIds, event_type: &str, took: Duration, error: Option<String>) {
+        let context = SpanIds { span: rand::random(), parent: Some(parent.span), ..parent };
         self.add(context, Kind::Client, format!("apply {event_type}"), took, Vec::new(), error);
     }
 
-    fn send(&self, context: SpanPlace, target: &str, took: Duration, error: Option<String>) {
+    fn send(&self, context: SpanIds, target: &str, took: Duration, error: Option<String>) {
         let attributes = vec![("messaging.operation.type", "send".to_owned())];
         self.add(context, Kind::Producer, format!("send {target}"), took, attributes, error);
     }
 
     fn add(
         &self,
-        context: SpanPlace,
+        context: SpanIds,
         kind: Kind,
         name: String,
         took: Duration,

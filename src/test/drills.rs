@@ -12,7 +12,7 @@ use super::verdict::Verdict;
 use super::world::{World, decode, envelope};
 use crate::applier::{AnyApplier, Error, RawEvent, Tx};
 use crate::config::Config;
-use crate::event::Event;
+use crate::event::DecodedEvent;
 use crate::service::Service;
 use crate::store::Failure;
 
@@ -20,7 +20,7 @@ pub struct Drills<'a> {
     config: &'a Config,
     service: &'a dyn Fn() -> Service,
     schema: &'a str,
-    events: Vec<Event>,
+    events: Vec<DecodedEvent>,
     /// The baseline: the rows after applying each event once, individually and in order.
     expected: Snapshot,
     /// Nondeterministic columns, which are excluded from comparisons.
@@ -92,7 +92,7 @@ impl<'a> Drills<'a> {
     pub fn in_any_order(&mut self) -> Result<(), String> {
         self.record_baseline()?;
         let world = self.world()?;
-        let mut waiting: Vec<&Event> = self.events.iter().rev().collect();
+        let mut waiting: Vec<&DecodedEvent> = self.events.iter().rev().collect();
         while !waiting.is_empty() {
             let before = waiting.len();
             let mut open = Vec::new();
@@ -192,9 +192,10 @@ impl<'a> Drills<'a> {
     /// Applies consecutive events of one type in batches of up to `size`.
     fn in_batches(&mut self, size: usize) -> Result<(), String> {
         let world = self.world()?;
-        let events: Vec<&Event> = self.events.iter().collect();
+        let events: Vec<&DecodedEvent> = self.events.iter().collect();
         let mut notes = Vec::new();
-        let same_type = |one: &&Event, other: &&Event| one.event_type == other.event_type;
+        let same_type =
+            |one: &&DecodedEvent, other: &&DecodedEvent| one.event_type == other.event_type;
         for batch in events.chunk_by(same_type).flat_map(|events| events.chunks(size)) {
             let verdicts = world.apply(batch, |applier| applier);
             for (event, verdict) in
@@ -290,7 +291,7 @@ fn report(subject: &str, advice: &str, difference: &str) -> String {
     format!("{subject}\n\n{difference}\n\n{advice}")
 }
 
-fn must_apply(world: &World, event: &Event) -> Result<(), String> {
+fn must_apply(world: &World, event: &DecodedEvent) -> Result<(), String> {
     match world.apply(&[event], |applier| applier).remove(0) {
         Verdict::Applied => Ok(()),
         verdict => Err(format!("{:?} is not applied; it is {verdict}", event.id)),

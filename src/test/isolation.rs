@@ -7,7 +7,7 @@ use diesel::connection::{Connection, InstrumentationEvent};
 use crate::applier::{AnyApplier, Error, RawEvent, Tx};
 use crate::config::Config;
 use crate::sql::names_schema;
-use crate::store::{DatabaseUrl, Failure, Store, overhear};
+use crate::store::{DatabaseUrl, Failure, Store, capture_queries};
 
 /// Rejects SQL that names or switches to an existing schema, because it would change real tables.
 /// Returns the server's schemas.
@@ -16,7 +16,7 @@ pub(super) fn check_isolation(
     home: &DatabaseUrl,
     schema: &str,
 ) -> Result<Vec<String>, String> {
-    let schemas = Store::new(home.clone(), 1).run_alone(|home| home.database().schemas());
+    let schemas = Store::new(home.clone(), 1).run_alone(|home| home.backend().schemas());
     let mut schemas =
         schemas.map_err(|error| error.to_string())?.map_err(|error| error.to_string())?;
     // This schema is read-only, and hapax itself looks up column types there.
@@ -53,7 +53,7 @@ impl AnyApplier for SchemaGuard {
     fn apply(&self, tx: &mut Tx, events: &[RawEvent<'_>]) -> Result<Vec<Failure>, Error> {
         let Self(applier, schemas) = self;
         let queries = Arc::default();
-        overhear(tx, &queries);
+        capture_queries(tx, &queries);
         let applied = applier.apply(tx, events);
         tx.set_instrumentation(|_: InstrumentationEvent<'_>| {});
         let queries = queries.lock().unwrap_or_else(PoisonError::into_inner);

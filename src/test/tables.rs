@@ -40,7 +40,7 @@ pub type Columns = BTreeSet<(String, String)>;
 impl UserTables {
     /// Tracks only tables that are created after this call.
     pub fn excluding_existing(store: &Store) -> Result<Self, TransactionError> {
-        let columns = store.transact_here(|tx| tx.database().columns())?;
+        let columns = store.transact_here(|tx| tx.backend().columns())?;
         let mut excluded: HashSet<String> =
             columns.into_iter().map(|column| column.table_name).collect();
         excluded.insert(HISTORY.to_owned());
@@ -98,7 +98,7 @@ impl UserTables {
     fn tables(&self, tx: &mut DbConnection) -> QueryResult<BTreeMap<String, Vec<Column>>> {
         let mut tables: BTreeMap<String, Vec<Column>> = BTreeMap::new();
         let is_tracked = |column: &Column| !self.excluded.contains(&column.table_name);
-        for column in tx.database().columns()?.into_iter().filter(is_tracked) {
+        for column in tx.backend().columns()?.into_iter().filter(is_tracked) {
             tables.entry(column.table_name.clone()).or_default().push(column);
         }
         Ok(tables)

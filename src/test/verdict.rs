@@ -32,7 +32,7 @@ impl std::fmt::Display for Verdict {
 }
 
 impl Verdict {
-    pub(super) fn of((verdict, reason): executor::Reasoned) -> Self {
+    pub(super) fn of((verdict, reason): executor::EventOutcome) -> Self {
         match verdict {
             executor::Verdict::Applied => Self::Applied,
             executor::Verdict::Duplicate => Self::Duplicate,

@@ -13,11 +13,13 @@ use super::tables::{Snapshot, UserTables};
 use super::verdict::Verdict;
 use crate::applier::{AnyApplier, Registry, Tx};
 use crate::config::Config;
-use crate::event::{Content, Envelope, Event, Malformed};
+use crate::event::{Content, DecodedEvent, Envelope, Malformed};
 use crate::executor::{BatchExecutor, Candidate, apply_batch};
 use crate::outbox::OutboxWriter;
 use crate::service::Service;
-use crate::store::{OutboxFilter, OutboxMessage, Scratch, Store, list_outgoing, migrate, outgoing};
+use crate::store::{
+    OutboxFilter, OutboxMessage, Scratch, Store, find_outgoing, list_outgoing, migrate,
+};
 
 const TRANSACTION_TIMEOUT: Duration = Duration::from_secs(60);
 const CONNECTIONS: u32 = 2;
@@ -41,7 +43,7 @@ impl World {
     pub(super) fn open(config: &Config, service: &Service, schema: &str) -> Result<Self, String> {
         let registry = service.registry(config).map_err(|error| error.to_string())?;
         let home = &config.database.url;
-        let scratch = Scratch::beside(home, &format!("hapax_test_{:016x}", rand::random::<u64>()));
+        let scratch = Scratch::new(home, &format!("hapax_test_{:016x}", rand::random::<u64>()));
         // SQLite creates a file on opening it, so avoid opening the configured path.
         let home = if home.kind().is_server { home } else { &scratch.url };
         let schemas = check_isolation(config, home, schema)?;
@@ -116,18 +118,19 @@ impl World {
 
     fn deliver_all(&self, bodies: &[impl AsRef<[u8]>]) -> Vec<Verdict> {
         let number = || self.delivered.fetch_add(1, Ordering::Relaxed);
-        let events: Vec<Result<Event, _>> = bodies
+        let events: Vec<Result<DecodedEvent, _>> = bodies
             .iter()
             .flat_map(|body| decode(&self.envelope, body.as_ref(), number()))
             .collect();
-        let type_of =
-            |event: &Result<Event, _>| event.as_ref().ok().map(|event| event.event_type.clone());
+        let type_of = |event: &Result<DecodedEvent, _>| {
+            event.as_ref().ok().map(|event| event.event_type.clone())
+        };
         let same_type =
             |one: &_, other: &_| type_of(one).is_some() && type_of(one) == type_of(other);
         let verdicts = events.chunk_by(same_type).flat_map(|chunk| match chunk {
             [Err(malformed)] => vec![Verdict::Held(malformed.to_string())],
             chunk => {
-                let events: Vec<&Event> = chunk.iter().flatten().collect();
+                let events: Vec<&DecodedEvent> = chunk.iter().flatten().collect();
                 self.apply(&events, |applier| applier)
             }
         });
@@ -157,7 +160,7 @@ impl World {
     /// Applies events of one type in one transaction. `wrap` can inject faults into the applier.
     pub(super) fn apply(
         &self,
-        events: &[&Event],
+        events: &[&DecodedEvent],
         wrap: impl FnOnce(Arc<dyn AnyApplier>) -> Arc<dyn AnyApplier>,
     ) -> Vec<Verdict> {
         let event_type = &events[0].event_type;
@@ -198,7 +201,9 @@ impl World {
 /// Messages with their payloads.
 fn sent_messages(tx: &mut Tx, filter: &OutboxFilter) -> QueryResult<Vec<(OutboxMessage, String)>> {
     let sent = list_outgoing(tx, CONSUMER, filter, i64::MAX)?;
-    sent.into_iter().filter_map(|message| outgoing(tx, CONSUMER, message.id).transpose()).collect()
+    sent.into_iter()
+        .filter_map(|message| find_outgoing(tx, CONSUMER, message.id).transpose())
+        .collect()
 }
 
 impl Drop for World {
@@ -219,7 +224,7 @@ pub(super) fn decode(
     envelope: &Envelope,
     body: &[u8],
     number: usize,
-) -> Vec<Result<Event, Malformed>> {
+) -> Vec<Result<DecodedEvent, Malformed>> {
     let parts = match envelope.decode(body, &format!("test-{number}")) {
         Ok(parts) => parts.into_iter().map(|part| part.content),
         Err(error) => return vec![Err(error)],

@@ -11,9 +11,11 @@ use crate::actors::supervisor::fail;
 use crate::outbox::scheduler::{
     Command, Disposition, Input, Leased, Message as Scheduled, Order, RelayScheduler, Settings,
 };
-use crate::outbox::{MemoryPermit, OutboxBatch, Outcome, Outgoing, Rooms, Target, Transport};
+use crate::outbox::{
+    MemoryPermit, OutboxBatch, Outcome, Outgoing, Target, TargetBudgets, Transport,
+};
 use crate::scheduler::TICK;
-use crate::store::{self, Follower, Hash, Lease, TakenMessage, TransactionError, Unsent};
+use crate::store::{self, Follower, Hash, Lease, TransactionError, Unsent};
 use crate::support::backoff::Jitter;
 use crate::support::failpoint::{FailPoint, reach};
 use crate::telemetry::{Observation, Observer};
@@ -25,7 +27,7 @@ pub struct Relay {
     scheduler: RelayScheduler<PendingMessage>,
     table: Arc<OutboxTable>,
     transports: Vec<Arc<Transport>>,
-    budgets: Rooms,
+    budgets: TargetBudgets,
     observer: Observer,
     /// The last logged breaker state of each target.
     was_suspended: Vec<bool>,
@@ -58,7 +60,7 @@ impl Relay {
     pub fn new(
         table: Arc<OutboxTable>,
         transports: Vec<Arc<Transport>>,
-        budgets: Rooms,
+        budgets: TargetBudgets,
         give_up_after: Duration,
         query_timeout: Duration,
         observer: Observer,
@@ -201,14 +203,15 @@ impl Relay {
         // Computed before the query, so the lease expires here no later than in the database.
         let leased_until = Instant::now() + lease;
         let query = move |table: &OutboxTable| table.lease(target, count, lease, &budgets);
-        let input = move |leased: Result<(store::Taken, Vec<MemoryPermit>), String>| {
-            let leased =
-                leased.ok().map(|(store::Taken { messages, has_more, is_full, .. }, permits)| {
+        let input = move |leased: Result<(store::LeasedBatch, Vec<MemoryPermit>), String>| {
+            let leased = leased.ok().map(
+                |(store::LeasedBatch { messages, has_more, is_full, .. }, permits)| {
                     let with_permits = messages.into_iter().zip(permits);
                     let messages =
                         with_permits.map(|(leased, permit)| from_row(leased, permit, leased_until));
                     Leased { messages: messages.collect(), has_more, is_full }
-                });
+                },
+            );
             Input::Leased { target, leased }
         };
         self.query(query, input, context);
@@ -222,28 +225,28 @@ impl Relay {
     ) {
         let (mut sent, mut unsent, mut followers) = (Vec::new(), Vec::new(), Vec::new());
         for (target, waiting, disposition) in &messages {
-            let behind = waiting.order.as_ref().and_then(|order| order.predecessor);
+            let predecessor = waiting.order.as_ref().and_then(|order| order.predecessor);
             let key: Hash = waiting.body.message.key;
             let lease = waiting.body.lease(waiting.leased_until);
             let delta = |pause: &Duration| TimeDelta::from_std(*pause).unwrap_or(TimeDelta::MAX);
-            match (disposition, behind) {
+            match (disposition, predecessor) {
                 (Disposition::Sent, _) => sent.push(key),
-                (Disposition::Retry(pause, None), Some(behind)) if !pause.is_zero() => {
+                (Disposition::Retry(pause, None), Some(predecessor)) if !pause.is_zero() => {
                     followers.push(Follower {
                         key,
                         lease,
-                        pause: delta(pause),
-                        behind,
+                        delay: delta(pause),
+                        predecessor: predecessor,
                         stops_at_dead: self.table.targets[*target].stops_at_dead,
                     });
                 }
                 (Disposition::Retry(pause, detail), _) => {
                     let (detail, pause) = (detail.clone(), Some(delta(pause)));
-                    unsent.push(Unsent { key, lease, detail, pause });
+                    unsent.push(Unsent { key, lease, detail, delay: pause });
                 }
                 (Disposition::Dead(detail), _) => {
                     let detail = Some(detail.clone());
-                    unsent.push(Unsent { key, lease, detail, pause: None });
+                    unsent.push(Unsent { key, lease, detail, delay: None });
                 }
             }
         }
@@ -285,10 +288,13 @@ fn age(created_at: NaiveDateTime) -> Duration {
     (Utc::now().naive_utc() - created_at).to_std().unwrap_or_default()
 }
 
-fn from_row(leased: TakenMessage, permit: MemoryPermit, leased_until: Instant) -> LeasedMessage {
-    let TakenMessage { message, payload, behind } = leased;
-    let order =
-        message.ordering_key.clone().map(|key| Order { key, id: message.id, predecessor: behind });
+fn from_row(
+    leased: crate::store::LeasedMessage,
+    permit: MemoryPermit,
+    leased_until: Instant,
+) -> LeasedMessage {
+    let crate::store::LeasedMessage { message, payload, predecessor } = leased;
+    let order = message.ordering_key.clone().map(|key| Order { key, id: message.id, predecessor });
     let age = age(message.created_at);
     let attempts = message.tries.unsigned_abs();
     let expiry = message.next_try;

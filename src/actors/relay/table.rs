@@ -7,11 +7,11 @@ use std::time::Duration;
 use chrono::{NaiveDateTime, TimeDelta};
 
 use crate::event::Tracing;
-use crate::outbox::{MemoryPermit, Rooms, Target};
+use crate::outbox::{MemoryPermit, Target, TargetBudgets};
 use crate::store::{
-    self, DbConnection, Follower, Hash, Operator, Store, Subject, Take, TakenMessage,
-    TransactionError, Unsent, count_outgoing, due_targets, paused, put_off, release_followers,
-    settle_outgoing, take_outgoing,
+    self, DbConnection, Follower, Hash, LeaseRequest, LeasedMessage, Operator, PauseSubject, Store,
+    TransactionError, Unsent, count_outgoing, due_targets, lease_outgoing, paused,
+    postpone_followers, release_followers, settle_outgoing,
 };
 use crate::telemetry::{Observation, Observer};
 
@@ -23,8 +23,7 @@ pub struct OutboxTable {
     /// The scheduler identifies a target by its index in this list.
     pub targets: Vec<Target>,
     pub tracing: Option<Tracing>,
-    // RENAME taken cursors
-    pub taken: Mutex<LeaseCursors>,
+    pub cursors: Mutex<LeaseCursors>,
 }
 
 /// Lets lease queries skip rows that were already read. A scan that finds due rows rewinds the
@@ -39,7 +38,7 @@ pub struct LeaseCursors {
 
 impl OutboxTable {
     fn cursors(&self) -> MutexGuard<'_, LeaseCursors> {
-        self.taken.lock().unwrap_or_else(PoisonError::into_inner)
+        self.cursors.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// The targets that have due messages, and those that are paused.
@@ -51,14 +50,14 @@ impl OutboxTable {
         self.store.read_here(|tx| {
             let paused = paused(tx, &self.consumer)?;
             let is_paused = |name: &str| {
-                let subject = Subject::Target(name.to_owned()).to_string();
+                let subject = PauseSubject::Target(name.to_owned()).to_string();
                 paused.iter().any(|(other, ..)| *other == subject)
             };
             let paused = (0..names.len()).filter(|index| is_paused(names[*index])).collect();
             let due = due_targets(tx, &self.consumer, &names, since)?;
             // The rows found may lie before the cursor, so rewind it.
             let from = match since {
-                Some(since) => Some(tx.database().now()? - since),
+                Some(since) => Some(tx.backend().now()? - since),
                 None => None,
             };
             let mut cursors = self.cursors();
@@ -88,14 +87,14 @@ impl OutboxTable {
         target: usize,
         count: usize,
         lease: Duration,
-        budgets: &Rooms,
-    ) -> Result<(store::Taken, Vec<MemoryPermit>), TransactionError> {
+        budgets: &TargetBudgets,
+    ) -> Result<(store::LeasedBatch, Vec<MemoryPermit>), TransactionError> {
         let Target { name, stops_at_dead, .. } = &self.targets[target];
         let (from, generation) = {
             let cursors = self.cursors();
             (cursors.times.get(&target).copied(), cursors.generation)
         };
-        let take = Take {
+        let take = LeaseRequest {
             consumer: &self.consumer,
             target: name,
             from,
@@ -109,8 +108,8 @@ impl OutboxTable {
                 Some(permit) => found.insert(id, permit).is_none(),
                 None => false,
             };
-            let taken = take_outgoing(tx, take, reserve)?;
-            let permit_for = |taken: &TakenMessage| found.remove(&taken.message.id);
+            let taken = lease_outgoing(tx, take, reserve)?;
+            let permit_for = |taken: &LeasedMessage| found.remove(&taken.message.id);
             let permits = taken.messages.iter().filter_map(permit_for).collect();
             Ok((taken, permits))
         })?;
@@ -139,11 +138,11 @@ impl OutboxTable {
         if followers.is_empty() {
             return Ok(());
         }
-        self.store.transact_here(|tx| put_off(tx, followers))
+        self.store.transact_here(|tx| postpone_followers(tx, followers))
     }
 
     pub(super) fn pause(&self, target: String, reason: &str) -> Result<(), TransactionError> {
-        let subject = Subject::Target(target);
+        let subject = PauseSubject::Target(target);
         let operator = Operator { name: "the target", note: reason };
         self.store
             .transact_here(|tx| store::pause(tx, &self.consumer, &subject, operator).map(drop))

@@ -10,8 +10,8 @@ use super::format::url_encode;
 use super::layout::Section;
 use super::page::{Page, PageResult};
 use super::texts::Texts;
-use crate::ops::time;
-use crate::store::{Action, AuditEntry, last_deeds};
+use crate::ops::format_time;
+use crate::store::{AuditAction, AuditEntry, recent_audit_entries};
 
 const MAX_ENTRIES: i64 = 200;
 
@@ -35,10 +35,11 @@ pub struct Entry {
 
 pub async fn show(ctx: &PageContext) -> PageResult<Vec<Entry>> {
     let (runtime, _) = ctx.runtime_and_cursor()?;
-    let entries = runtime.read(|tx, consumer| last_deeds(tx, consumer, MAX_ENTRIES)).await?;
+    let entries =
+        runtime.read(|tx, consumer| recent_audit_entries(tx, consumer, MAX_ENTRIES)).await?;
     let html = render(ctx, &entries);
     let json = entries.into_iter().map(|entry| Entry {
-        done_at: time(entry.done_at),
+        done_at: format_time(entry.done_at),
         done_by: entry.done_by,
         action: entry.action,
         subject: entry.subject,
@@ -75,7 +76,7 @@ fn render(ctx: &PageContext, entries: &[AuditEntry]) -> Markup {
 
 /// Renders the object of an action, as a link if it has a page.
 fn subject(t: &Texts, entry: &AuditEntry) -> Markup {
-    if entry.action == Action::AppliedAgain.as_str() {
+    if entry.action == AuditAction::Reapplied.as_str() {
         return event_link(&entry.subject);
     }
     match entry.subject.split_once('/') {

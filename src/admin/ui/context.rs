@@ -14,7 +14,7 @@ use super::texts::{Texts, fill, texts_for};
 use crate::admin::auth::{AuthError, Principal, Role};
 use crate::admin::response::{forbidden_host, text};
 use crate::admin::state::{AppState, RuntimeHandles, ServiceState};
-use crate::ops::time;
+use crate::ops::format_time;
 use crate::store::TransactionError;
 
 /// The body limit for operators. It fits the largest CMQ payload after form encoding.
@@ -154,7 +154,7 @@ impl PageContext {
         let seconds = (self.now - at).num_seconds();
         let text = if at > self.now { self.texts.from_now } else { self.texts.ago };
         html! {
-            time datetime=(time(at)) title=(utc_time(at)) {
+            time datetime=(format_time(at)) title=(utc_time(at)) {
                 (fill(text, &[&self.duration(seconds.unsigned_abs())]))
             }
         }

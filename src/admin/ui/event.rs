@@ -12,9 +12,9 @@ use super::page::{Page, PageResult};
 use super::payload::{json_block, pretty};
 use crate::executor::short_digest;
 use crate::ops::json;
-use crate::ops::{state, unsent};
+use crate::ops::{event_state, unsent_messages};
 use crate::store::{
-    AuditEntry, DbConnection, EventRecord, HeldBrief, MAX_HELD, OutboxMessage, inspect,
+    AuditEntry, DbConnection, EventRecord, HeldBrief, MAX_INSPECTED_HELD, OutboxMessage, inspect,
 };
 
 struct Lookup {
@@ -35,7 +35,7 @@ pub async fn show(ctx: &PageContext) -> PageResult<json::Event> {
     let targets = runtime.ops.targets.clone();
     let read = move |tx: &mut DbConnection, consumer: &str| {
         let record = inspect(tx, consumer, &id)?;
-        Ok(Lookup { outbox: unsent(tx, consumer, &id, &targets)?, id, record })
+        Ok(Lookup { outbox: unsent_messages(tx, consumer, &id, &targets)?, id, record })
     };
     let lookup = runtime.read(read).await?;
     let json = json::Event::new(&lookup.id, &lookup.record, &lookup.outbox);
@@ -59,8 +59,8 @@ fn render(ctx: &PageContext, lookup: Option<&Lookup>) -> Markup {
 
 fn render_lookup(ctx: &PageContext, Lookup { id, record, outbox }: &Lookup) -> Markup {
     let t = ctx.texts;
-    let EventRecord { claim, held, decisions, again: reapplied } = record;
-    let (class, verdict) = match state(record) {
+    let EventRecord { claim, held, decisions, reapplications: reapplied } = record;
+    let (class, verdict) = match event_state(record) {
         "applied" => ("good", t.state_applied),
         "settled by hand" => ("good", t.state_discarded),
         "applied with a corrected payload" => ("good", t.state_corrected),
@@ -109,7 +109,7 @@ fn render_lookup(ctx: &PageContext, Lookup { id, record, outbox }: &Lookup) -> M
             section { h2 { (t.payload) } (json_block(t, payload, &[])) }
         }
         // Reapplying reuses the event's outbox keys, so its earlier messages must be sent first.
-        @let can_reapply = claim.is_some() && state(record) != "unclear" && outbox.is_empty();
+        @let can_reapply = claim.is_some() && event_state(record) != "unclear" && outbox.is_empty();
         @if can_reapply && ctx.is_operator() { (reapply_form(ctx, id, payload, reapplied.len())) }
     }
 }
@@ -127,7 +127,7 @@ fn held_list(ctx: &PageContext, held: &[HeldBrief]) -> Markup {
                 }
             }
         } }
-        @if held.len() == MAX_HELD { p.muted { (ctx.texts.list_truncated) } }
+        @if held.len() == MAX_INSPECTED_HELD { p.muted { (ctx.texts.list_truncated) } }
     }
 }
 

@@ -18,7 +18,7 @@ use super::texts::fill;
 use crate::event::hex;
 use crate::ops::json;
 use crate::store::{
-    DbConnection, OutboxFilter, OutboxMessage, list_outgoing, outgoing, unknown_targets,
+    DbConnection, OutboxFilter, OutboxMessage, find_outgoing, list_outgoing, unknown_targets,
 };
 
 #[derive(Serialize, JsonSchema)]
@@ -59,7 +59,7 @@ pub async fn show_target(ctx: &PageContext) -> PageResult<TargetMessages> {
     }
     let filter = |is_dead, after_id| OutboxFilter {
         target: Some(name.clone()),
-        for_a_person: Some(is_dead),
+        is_dead_letter: Some(is_dead),
         after_id,
     };
     let (dead, waiting) = (filter(true, after_id), filter(false, None));
@@ -82,7 +82,7 @@ pub async fn show_message(ctx: &PageContext) -> PageResult<json::OutboxDetail> {
     let (runtime, _) = ctx.runtime_and_cursor()?;
     let (t, id) = (ctx.texts, ctx.path_id());
     let query =
-        runtime.read(move |tx, consumer| id.map_or(Ok(None), |id| outgoing(tx, consumer, id)));
+        runtime.read(move |tx, consumer| id.map_or(Ok(None), |id| find_outgoing(tx, consumer, id)));
     let (message, payload) = query.await?.ok_or(PageError::NotFound(t.no_longer_in_outbox))?;
     let html = render_message(ctx, &message, &payload);
     let json = json::OutboxDetail { message: (&message).into(), payload };

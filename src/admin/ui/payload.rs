@@ -3,7 +3,7 @@
 use maud::{Markup, html};
 
 use super::texts::Texts;
-use crate::event::below;
+use crate::event::child_pointer;
 use crate::event::json::{Json, Node, parse};
 use crate::ops::Difference;
 
@@ -32,7 +32,7 @@ fn push_lines(
             let child = |(key, value)| {
                 let key: &std::borrow::Cow<'_, str> = key;
                 let prefix = format!("{}: ", serde_json::Value::from(key.as_ref()));
-                (child_marks(marks, &below("", key)), prefix, value)
+                (child_marks(marks, &child_pointer("", key)), prefix, value)
             };
             ("{", "}", fields.iter().map(|(key, value)| child((key, value))).collect::<Vec<_>>())
         }

@@ -1,7 +1,7 @@
 //! The value of `:batch`.
 
 use crate::applier::event::RawEvent;
-use crate::applier::parameter::OF_THE_EVENT;
+use crate::applier::parameter::METADATA_PARAMETERS;
 use crate::applier::time::Storage;
 use crate::event::json::{Json, Node, quote};
 use crate::sql::BATCH;
@@ -20,7 +20,7 @@ pub fn batch(
         let (context, payload) = (&events[*event], &payloads[*event]);
         let Node::Object(members) = &payload.node else {
             let reason = format!("the payload is {}; :{BATCH} takes objects", payload.kind());
-            return Err(Failure { event: *event, class: ErrorClass::Never, reason });
+            return Err(Failure { event: *event, class: ErrorClass::Permanent, reason });
         };
         let time = context.occurred_at.map(|time| storage.batch_text(time));
         let metadata = [
@@ -32,7 +32,8 @@ pub fn batch(
         let metadata = metadata
             .into_iter()
             .map(|(name, value)| format!("\"{name}\":{}", value.map_or("null".to_owned(), quote)));
-        let fields = members.iter().filter(|(name, _)| !OF_THE_EVENT.contains(&name.as_ref()));
+        let fields =
+            members.iter().filter(|(name, _)| !METADATA_PARAMETERS.contains(&name.as_ref()));
         let fields = fields.map(|(name, value)| format!("{}:{}", quote(name), value.text));
         text.push_str(if text.len() == 1 { "{" } else { ",{" });
         text.push_str(&metadata.chain(fields).collect::<Vec<_>>().join(","));

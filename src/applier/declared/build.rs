@@ -9,10 +9,10 @@ use super::spec::{
 };
 use crate::applier::emit::{Emit, EmitSpec};
 use crate::applier::input::DeclaredStep;
-use crate::applier::parameter::{OF_THE_EVENT, ParameterSpec};
+use crate::applier::parameter::{METADATA_PARAMETERS, ParameterSpec};
 use crate::applier::time::Storage;
 use crate::sql::{BATCH, Statement, Verb};
-use crate::store::{Kind, Step};
+use crate::store::{BackendInfo, Step};
 
 type Parameters = BTreeMap<String, ParameterSpec>;
 
@@ -21,7 +21,10 @@ fn invalid(key: &str, reason: impl Into<String>) -> DeclaredApplierError {
 }
 
 impl DeclaredApplier {
-    pub fn new(spec: DeclaredApplierSpec, database: &Kind) -> Result<Self, DeclaredApplierError> {
+    pub fn new(
+        spec: DeclaredApplierSpec,
+        database: &BackendInfo,
+    ) -> Result<Self, DeclaredApplierError> {
         if spec.event_type.is_empty() {
             return Err(invalid("event_type", "must not be empty"));
         }
@@ -47,7 +50,7 @@ impl DeclaredApplier {
     fn check_parameter(&self, name: &str, spec: &ParameterSpec) -> Result<(), String> {
         let only_optional = ParameterSpec { optional: true, ..ParameterSpec::default() };
         let is_optional_time = name == "occurred_at" && *spec == only_optional;
-        if OF_THE_EVENT.contains(&name) && spec.pointer.is_none() && !is_optional_time {
+        if METADATA_PARAMETERS.contains(&name) && spec.pointer.is_none() && !is_optional_time {
             return Err(format!(
                 "this parameter is event metadata and takes no settings; to use the payload field \
                  of that name, add pointer = \"/{name}\""
@@ -72,7 +75,7 @@ fn steps(
     sql: StatementsSpec,
     default_rows: Option<Rows>,
     parameters: &Parameters,
-    database: &Kind,
+    database: &BackendInfo,
 ) -> Result<Vec<DeclaredStep>, DeclaredApplierError> {
     let specs = match sql {
         StatementsSpec::Several(specs) => specs,
@@ -119,16 +122,16 @@ fn steps(
 fn array_name<'a>(
     text: &'a str,
     statement: &Statement,
-    database: &Kind,
+    database: &BackendInfo,
 ) -> Result<&'a str, String> {
-    if statement.is_of_batch() {
+    if statement.uses_batch() {
         return Err(format!("a statement with :{BATCH} runs once per batch; remove for_each"));
     }
     let is_field = |name: &&str| {
         let probe = Statement::parse(&format!("SELECT :{name}"), database.dialect);
-        probe.is_ok_and(|it| it.named().eq([*name]))
+        probe.is_ok_and(|it| it.parameter_names().eq([*name]))
             && *name != BATCH
-            && !OF_THE_EVENT.contains(name)
+            && !METADATA_PARAMETERS.contains(name)
     };
     let name = text.strip_prefix(':').filter(is_field);
     name.ok_or_else(|| {
@@ -139,7 +142,7 @@ fn array_name<'a>(
 fn emits(
     specs: Vec<EmitSpec>,
     parameters: &Parameters,
-    database: &Kind,
+    database: &BackendInfo,
 ) -> Result<Vec<Emit>, DeclaredApplierError> {
     let mut emits: Vec<Emit> = Vec::new();
     for (index, spec) in specs.into_iter().enumerate() {
@@ -153,14 +156,15 @@ fn emits(
 }
 
 /// Validates a statement together with its expected row count.
-fn check(statement: &Statement, rows: Option<Rows>, database: &Kind) -> Result<(), String> {
-    if rows.is_some() && database.counts_upserts_twice && statement.counts_otherwise() {
+fn check(statement: &Statement, rows: Option<Rows>, database: &BackendInfo) -> Result<(), String> {
+    if rows.is_some() && database.counts_upserts_twice && statement.has_unreliable_mysql_row_count()
+    {
         let reason = "MySQL and MariaDB count an upserted or replaced row twice, and report no \
                       count with RETURNING; remove `rows` from this statement";
         return Err(reason.into());
     }
-    if statement.is_of_batch() {
-        if let Some(name) = statement.named().find(|name| *name != BATCH) {
+    if statement.uses_batch() {
+        if let Some(name) = statement.parameter_names().find(|name| *name != BATCH) {
             return Err(format!(
                 "a statement with :{BATCH} runs once per batch and cannot use :{name}; read the \
                  field from the elements of :{BATCH}"
@@ -171,7 +175,7 @@ fn check(statement: &Statement, rows: Option<Rows>, database: &Kind) -> Result<(
                           rows = \"events\" to require one row per event";
             return Err(reason.into());
         }
-        if statement.updates_once_for_many() {
+        if statement.has_ungrouped_batch_update() {
             let reason = "an UPDATE changes a row once, so further events in :batch for that row \
                           would be lost; aggregate the events with GROUP BY";
             return Err(reason.into());
@@ -197,7 +201,7 @@ fn row_key(steps: &[DeclaredStep]) -> Vec<KeyPosition> {
         steps.iter().enumerate().filter(|(_, it)| !it.step.repeats).find_map(|(step, it)| {
             let names = names_in(&it.step.statement)
                 .into_iter()
-                .filter(|name| !OF_THE_EVENT.contains(name));
+                .filter(|name| !METADATA_PARAMETERS.contains(name));
             let inputs =
                 names.filter_map(|name| it.inputs.iter().rposition(|input| input.name == name));
             let key: Vec<_> = inputs.take(limit).map(|input| KeyPosition { step, input }).collect();
@@ -206,6 +210,6 @@ fn row_key(steps: &[DeclaredStep]) -> Vec<KeyPosition> {
     };
     first(Statement::row_key_parameters, usize::MAX)
         .or_else(|| first(|statement| statement.where_parameters().collect(), 1))
-        .or_else(|| first(|statement| statement.named().collect(), 1))
+        .or_else(|| first(|statement| statement.parameter_names().collect(), 1))
         .unwrap_or_default()
 }

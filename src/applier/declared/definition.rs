@@ -70,7 +70,7 @@ impl DeclaredApplier {
     pub fn check(&self, store: &Store) -> Vec<DeclaredApplierError> {
         let statements = self.steps.iter().enumerate().filter_map(|(index, it)| {
             let error = store
-                .transact_here(|tx| tx.database().plan(std::slice::from_ref(&it.step)))
+                .transact_here(|tx| tx.backend().plan(std::slice::from_ref(&it.step)))
                 .err()?;
             Some((statement_key(index, self.steps.len()), error.to_string()))
         });
@@ -96,7 +96,7 @@ impl DeclaredApplier {
         if self.may_commit {
             return Some("the applier calls a procedure, which can commit by itself".to_owned());
         }
-        store.read_here(|tx| tx.database().lasting()).ok()?
+        store.read_here(|tx| tx.backend().rollback_hazard()).ok()?
     }
 
     /// Warnings about likely mistakes in the statements.

@@ -8,15 +8,16 @@ use crate::applier::event::RawEvent;
 use crate::applier::input::DeclaredStep;
 use crate::applier::prepared::Part;
 use crate::event::json::Json;
-use crate::store::{DbConnection, Emission, ErrorClass, Shown, Step, StepValues, Target, Value};
+use crate::store::{
+    DbConnection, Emission, ErrorClass, ParameterTarget, StatementOutput, Step, StepValues, Value,
+};
 
 #[derive(Default)]
-// RENAME Trial DryRunReport
-pub struct Trial {
+pub struct DryRunReport {
     /// The name, source field, value and SQL type of each parameter.
     pub parameters: Vec<(String, String, String, String)>,
     /// The result of each statement, up to and including the first failure.
-    pub statements: Vec<Result<Shown, (ErrorClass, String)>>,
+    pub statements: Vec<Result<StatementOutput, (ErrorClass, String)>>,
     pub messages: Vec<Emission>,
 }
 
@@ -25,11 +26,15 @@ impl DeclaredApplier {
     ///
     /// # Errors
     /// The database rejects a statement, or a value is missing or does not fit.
-    pub fn show(&self, tx: &mut DbConnection, event: &RawEvent<'_>) -> Result<Trial, String> {
+    pub fn show(
+        &self,
+        tx: &mut DbConnection,
+        event: &RawEvent<'_>,
+    ) -> Result<DryRunReport, String> {
         let payload = event.payload.fields();
         let prepared = self.prepare(tx).map_err(|error| error.to_string())?;
         let values = prepared.statements.values(event, &payload, self.storage)?;
-        let mut trial = Trial::default();
+        let mut trial = DryRunReport::default();
         for part in &prepared.statements.parts {
             match part {
                 Part::Each(plan, range) => {
@@ -52,8 +57,9 @@ impl DeclaredApplier {
                         batch(&[*event], std::slice::from_ref(&payload), &[0], self.storage)
                             .map_err(|failure| failure.reason)?;
                     let changed =
-                        tx.database().run_over(&step.statement, &Value::Json(batch.into()));
-                    let shown = changed.map(|changed| Shown { changed, rows: Vec::new() });
+                        tx.backend().execute_for_batch(&step.statement, &Value::Json(batch.into()));
+                    let shown =
+                        changed.map(|changed| StatementOutput { changed, rows: Vec::new() });
                     trial.statements.push(outcome(tx, step, shown));
                 }
             }
@@ -70,7 +76,7 @@ impl DeclaredApplier {
     }
 }
 
-impl Trial {
+impl DryRunReport {
     fn has_failed(&self) -> bool {
         self.statements.last().is_some_and(Result::is_err)
     }
@@ -78,7 +84,7 @@ impl Trial {
     fn add_parameters(
         &mut self,
         step: &DeclaredStep,
-        targets: &[Target],
+        targets: &[ParameterTarget],
         values: &StepValues<'_>,
         payload: &Json<'_>,
     ) -> Result<(), String> {
@@ -105,13 +111,13 @@ impl Trial {
 fn execute(
     tx: &mut DbConnection,
     step: &Step,
-    targets: &[Target],
+    targets: &[ParameterTarget],
     values: &StepValues<'_>,
-) -> Result<Shown, (ErrorClass, String)> {
-    let mut total = Shown::default();
+) -> Result<StatementOutput, (ErrorClass, String)> {
+    let mut total = StatementOutput::default();
     for values in values.executions() {
-        let shown = tx.database().show(&step.statement, targets, values);
-        let Shown { changed, rows } = outcome(tx, step, shown)?;
+        let shown = tx.backend().dry_run(&step.statement, targets, values);
+        let StatementOutput { changed, rows } = outcome(tx, step, shown)?;
         total.changed += changed;
         total.rows.extend(rows);
     }
@@ -121,8 +127,8 @@ fn execute(
 fn outcome(
     tx: &mut DbConnection,
     step: &Step,
-    shown: QueryResult<Shown>,
-) -> Result<Shown, (ErrorClass, String)> {
-    let shown = shown.map_err(|error| (tx.database().class_of(&error), error.to_string()))?;
+    shown: QueryResult<StatementOutput>,
+) -> Result<StatementOutput, (ErrorClass, String)> {
+    let shown = shown.map_err(|error| (tx.backend().classify(&error), error.to_string()))?;
     step.wrong_count(shown.changed).map_or(Ok(shown), Err)
 }

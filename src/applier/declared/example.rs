@@ -18,7 +18,7 @@ impl DeclaredApplier {
     pub fn typed_example(&self, store: &Store) -> Value {
         let mut samples = Vec::new();
         for DeclaredStep { step, inputs, .. } in &self.steps {
-            let plan = store.transact_here(|tx| tx.database().plan(std::slice::from_ref(step)));
+            let plan = store.transact_here(|tx| tx.backend().plan(std::slice::from_ref(step)));
             let targets = plan.iter().flat_map(|plan| plan.targets.iter().flatten());
             for (input, target) in inputs.iter().zip(targets) {
                 samples.extend(sample(&target.column_type).map(|value| (input, value)));

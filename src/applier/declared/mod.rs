@@ -9,5 +9,5 @@ mod run;
 mod spec;
 
 pub use definition::DeclaredApplier;
-pub use dry_run::Trial;
+pub use dry_run::DryRunReport;
 pub use spec::{DeclaredApplierError, DeclaredApplierSpec};

@@ -63,7 +63,7 @@ impl DeclaredApplier {
             match prepared.values(event, payload, self.storage) {
                 Ok(values) => rows.push((index, values)),
                 Err(reason) => {
-                    failures.push(Failure { event: index, class: ErrorClass::Never, reason });
+                    failures.push(Failure { event: index, class: ErrorClass::Permanent, reason });
                 }
             }
         }
@@ -116,7 +116,7 @@ impl DeclaredApplier {
             match part {
                 Part::Each(plan, steps) => {
                     let values: Vec<_> = rows.iter().map(|(_, all)| &all[steps.clone()]).collect();
-                    let mut failures = tx.database().run(plan, &values)?;
+                    let mut failures = tx.backend().run(plan, &values)?;
                     if !failures.is_empty() {
                         failures
                             .iter_mut()
@@ -130,7 +130,7 @@ impl DeclaredApplier {
                         Err(failure) => return Ok(vec![failure]),
                     };
                     let (changed, count) =
-                        (tx.database().run_over(statement, &batch)?, order.len());
+                        (tx.backend().execute_for_batch(statement, &batch)?, order.len());
                     if rows.is_some() && changed != count {
                         return Err(Error::retry(format!(
                             "statement {number} changed {changed} rows, and the batch has {count} events"
@@ -145,7 +145,7 @@ impl DeclaredApplier {
             for (emit, query) in self.emits.iter().zip(&prepared.emits) {
                 match emit.run(tx, &events[event], &payloads[event], query, self.storage) {
                     Err(Error { cause: Cause::Rejected(reason), .. }) => {
-                        return Ok(vec![Failure { event, class: ErrorClass::Never, reason }]);
+                        return Ok(vec![Failure { event, class: ErrorClass::Permanent, reason }]);
                     }
                     result => result?,
                 }

@@ -56,7 +56,7 @@ impl Harness {
                 url.parse::<DatabaseUrl>().map_err(Failure::usage)?
             }
         };
-        let scratch = Scratch::beside(&parent, &name);
+        let scratch = Scratch::new(&parent, &name);
         let (parent, store) =
             (Store::new(parent, POOL_SIZE), Store::new(scratch.url.clone(), POOL_SIZE));
         let (emulator, client) = start_embedded(Vec::new())?;

@@ -141,7 +141,7 @@ async fn failing_target(fixture: &Fixture<'_>) -> Outcome {
     let bodies: Vec<String> = (0..EVENTS).map(|n| fixture.event(&format!("evt-{n}"), 1)).collect();
     fixture.send(&bodies).await?;
     let emulator = &fixture.harness.emulator;
-    for fault in [Fault::Gateway(503), Fault::Html, Fault::LoseAnswer, Fault::Truncate] {
+    for fault in [Fault::Gateway(503), Fault::Html, Fault::LoseResponse, Fault::Truncate] {
         emulator.inject("BatchSendMessage", &fault, 1);
     }
     let _worker = fixture.worker(&[])?;
@@ -169,7 +169,7 @@ async fn lost_commit_response(fixture: &Fixture<'_>) -> Outcome {
 
 async fn lost_delete_response(fixture: &Fixture<'_>) -> Outcome {
     let emulator = &fixture.harness.emulator;
-    emulator.inject("BatchDeleteMessage", &Fault::LoseAnswer, 1);
+    emulator.inject("BatchDeleteMessage", &Fault::LoseResponse, 1);
     fixture.send(&[fixture.event("evt", 10)]).await?;
     let _worker = fixture.worker(&[])?;
     let found = fixture.drain().await?;

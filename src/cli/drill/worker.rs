@@ -30,7 +30,7 @@ pub fn worker(service: Service, file: &Path, args: &WorkerArgs) -> Result {
         arm(point, FailAction::Pause(Duration::from_millis(millis)));
     }
     if let Some(point) = args.lose_answer_at {
-        arm(point, FailAction::LoseAnswer);
+        arm(point, FailAction::LoseResponse);
     }
     run::run(service, file)
 }

@@ -10,7 +10,7 @@ use crate::cli::database::Database;
 use crate::cli::failure::{Failure, Result};
 use crate::cli::output::{plural, printable};
 use crate::cli::prompt::confirm;
-use crate::ops::Settlement;
+use crate::ops::DiscardOutcome;
 use crate::service::Service;
 use crate::store::{HeldMessage, Operator};
 
@@ -39,30 +39,30 @@ pub fn discard(service: &Service, db: &Database, args: &DiscardArgs) -> Result {
             println!("{id}: kept");
             continue;
         }
-        if let Some(reason) = ops.cannot_settle(&message) {
+        if let Some(reason) = ops.discard_blocker(&message) {
             return Err(Failure::runtime(format!(
                 "{id}: cannot discard: this configuration cannot decode the event ({reason}), so \
                  later copies would not be recognized. Use the configuration that received it; \
                  nothing was changed"
             )));
         }
-        let settlement = ops.settle(&message, operator)?;
+        let settlement = ops.discard(&message, operator)?;
         let text = match settlement {
-            Settlement::Settled => {
+            DiscardOutcome::Settled => {
                 settled.insert(message.event_id.clone());
                 "discarded; no copy of its event will be applied"
             }
             // Copies of one event are held separately if the producer serialized them differently.
-            Settlement::DoneBefore if settled.contains(&message.event_id) => {
+            DiscardOutcome::AlreadyClaimed if settled.contains(&message.event_id) => {
                 "discarded together with another copy of its event"
             }
-            Settlement::Dismissed => "discarded",
-            Settlement::DoneBefore => {
+            DiscardOutcome::Deleted => "discarded",
+            DiscardOutcome::AlreadyClaimed => {
                 already_settled += 1;
                 "the event was applied or discarded before; if you also made its change manually, \
                  the change was made twice. See `hapax inspect`"
             }
-            Settlement::Gone => "no longer held",
+            DiscardOutcome::NotHeld => "no longer held",
         };
         println!("{id}: {text}");
     }

@@ -8,7 +8,7 @@ use crate::cli::args::ListingArgs;
 use crate::cli::database::Database;
 use crate::cli::failure::Result;
 use crate::cli::output::print_table;
-use crate::ops::{json, time};
+use crate::ops::{format_time, json};
 use crate::outcome::HoldReason;
 use crate::store::{HeldCause, HeldMessage, held_causes, list_held};
 
@@ -43,8 +43,8 @@ pub fn causes(db: &Database, args: &CausesArgs) -> Result {
             cause.messages.to_string(),
             cause.reason.clone(),
             or_dash(&cause.event_type),
-            time(cause.first_held_at),
-            time(cause.last_held_at),
+            format_time(cause.first_held_at),
+            format_time(cause.last_held_at),
             cause.id.to_string(),
             cause.cause.clone(),
         ]
@@ -85,7 +85,7 @@ fn row(message: &HeldMessage) -> [String; 8] {
         or_dash(&message.event_type),
         or_dash(&message.event_id),
         message.copies.to_string(),
-        time(message.first_held_at),
+        format_time(message.first_held_at),
         describe_next_attempt(message),
     ]
 }
@@ -98,7 +98,7 @@ pub fn describe_next_attempt(message: &HeldMessage) -> String {
         }
         Some(_) if message.reason == HoldReason::Paused.as_str() => "when resumed".to_owned(),
         Some(at) if at <= Utc::now().naive_utc() => "now".to_owned(),
-        Some(at) => time(at),
+        Some(at) => format_time(at),
     }
 }
 

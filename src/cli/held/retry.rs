@@ -11,12 +11,13 @@ use crate::cli::event_file::read_payload;
 use crate::cli::failure::{Failure, Result};
 use crate::cli::output::{plural, printable};
 use crate::event::Payload;
-use crate::executor::{Correction, Held};
-use crate::ops::{Operations, Tried};
+use crate::executor::{Correction, HeldSource};
+use crate::ops::{Operations, RetryOutcome};
 use crate::outcome::HoldReason;
 use crate::service::Service;
 use crate::store::{
-    Action, HeldFilter, HeldMessage, Operator, Subject, find_held, list_held, paused, record_audit,
+    AuditAction, HeldFilter, HeldMessage, Operator, PauseSubject, find_held, list_held, paused,
+    record_audit,
 };
 
 #[derive(Args)]
@@ -69,11 +70,12 @@ pub fn retry(service: &Service, db: &Database, args: &RetryArgs) -> Result {
     let mut failed = 0;
     // Messages held after `now` are left to the running service.
     let (now, paused) = db.read(|tx, consumer| {
-        let now = tx.database().now()?;
+        let now = tx.backend().now()?;
         Ok((now, paused(tx, consumer)?))
     })?;
     let is_paused = |message: &HeldMessage| {
-        let subject = message.event_type.clone().map(|name| Subject::EventType(name).to_string());
+        let subject =
+            message.event_type.clone().map(|name| PauseSubject::EventType(name).to_string());
         paused.iter().any(|(paused, ..)| Some(paused) == subject.as_ref())
     };
     let mut process = |listed: HeldMessage| {
@@ -124,7 +126,7 @@ fn audit_retry(db: &Database, args: &RetryArgs) -> Result {
         (true, None) => "message/all that filters let through".to_owned(),
     };
     let operator = Operator { name: &operator_name(), note: &args.note };
-    db.write(|tx, consumer| record_audit(tx, consumer, operator, Action::Retried, &subject))
+    db.write(|tx, consumer| record_audit(tx, consumer, operator, AuditAction::Retried, &subject))
 }
 
 /// Returns whether the retry succeeded, and the result line to print.
@@ -138,27 +140,27 @@ fn retry_one(
         args.not_applied || args.past_horizon && message.reason != HoldReason::Unclear.as_str();
     let name = operator_name();
     let operator = Operator { name: &name, note: &args.note };
-    let correction = payload.map(|payload| Correction { payload, person: operator });
-    let outcome = ops.retry(Held { message, was_not_applied, correction })?;
+    let correction = payload.map(|payload| Correction { payload, operator });
+    let outcome = ops.retry(HeldSource { message, was_not_applied, correction })?;
     Ok(match outcome {
-        Tried::Applied if payload.is_some() => {
+        RetryOutcome::Applied if payload.is_some() => {
             (true, "applied with the corrected payload".to_owned())
         }
-        Tried::Applied => (true, "applied".to_owned()),
-        Tried::Duplicate if payload.is_some() => {
+        RetryOutcome::Applied => (true, "applied".to_owned()),
+        RetryOutcome::Duplicate if payload.is_some() => {
             let text = "correction not applied: the event was applied or discarded before; see \
                 `hapax inspect`";
             (false, text.to_owned())
         }
-        Tried::Duplicate => (true, "applied before; no longer held".to_owned()),
-        Tried::Held(reason, detail) => {
+        RetryOutcome::Duplicate => (true, "applied before; no longer held".to_owned()),
+        RetryOutcome::Held(reason, detail) => {
             (false, format!("still held ({}): {}", reason.as_str(), printable(&detail)))
         }
-        Tried::HandedOver => {
+        RetryOutcome::HandedOver => {
             let text = "scheduled for retry by a running service; this program has no applier for \
                 the event";
             (true, text.to_owned())
         }
-        Tried::Refused(reason) => (false, reason.to_owned()),
+        RetryOutcome::Refused(reason) => (false, reason.to_owned()),
     })
 }

@@ -54,7 +54,7 @@ impl FilterArgs {
             queue: self.queue.clone(),
             event_type: self.event_type.clone(),
             cause: self.cause,
-            for_a_person: self.for_a_person,
+            only_dead_letters: self.for_a_person,
             is_retrying: self.state.as_ref().map(|state| state == "retrying"),
             reason: self.reason,
             held_before: self.older_than.and_then(before),

@@ -5,9 +5,9 @@ use crate::cli::args::ShowArgs;
 use crate::cli::database::Database;
 use crate::cli::failure::Result;
 use crate::cli::output::{print_columns, print_table, printable, printable_lines};
-use crate::event::Event;
+use crate::event::DecodedEvent;
 use crate::executor::short_digest;
-use crate::ops::{Beside, Difference, json, time, time_utc};
+use crate::ops::{Difference, HeldComparison, format_time, format_time_utc, json};
 use crate::outcome::HoldReason;
 use crate::service::Service;
 use crate::store::{HeldMessage, StoredClaim};
@@ -15,13 +15,13 @@ use crate::store::{HeldMessage, StoredClaim};
 pub fn show(service: &Service, db: &Database, args: &ShowArgs) -> Result {
     let message = db.held_message(args.id)?;
     let ops = db.operations(service)?;
-    let comparison = db.read(|tx, _| Beside::look(tx, &ops, message))?;
+    let comparison = db.read(|tx, _| HeldComparison::load(tx, &ops, message))?;
     if args.json {
         let mut object = json::to_value(json::Comparison::from(&comparison));
         if let Ok(event) = &comparison.event {
             let rule = db.config.retention.iter().find(|rule| rule.event_type == event.event_type);
             let event_time = rule.and_then(|rule| rule.event_time.time_of(event).ok());
-            object["incoming"]["event_time"] = event_time.map(time_utc).into();
+            object["incoming"]["event_time"] = event_time.map(format_time_utc).into();
         }
         println!("{object}");
     } else {
@@ -30,8 +30,8 @@ pub fn show(service: &Service, db: &Database, args: &ShowArgs) -> Result {
     Ok(())
 }
 
-fn print(comparison: &Beside) {
-    let Beside { message, event, differences, .. } = comparison;
+fn print(comparison: &HeldComparison) {
+    let HeldComparison { message, event, differences, .. } = comparison;
     let HeldMessage { id, reason, queue, copies, .. } = message;
     println!(
         "held message {id}: {reason}, queue {queue}, {copies} {}",
@@ -41,8 +41,8 @@ fn print(comparison: &Beside) {
         println!("  element {index} of message {}", printable(&message.message_id));
     }
     println!("  {}", printable(&message.detail));
-    println!("  held since {}", time(message.first_held_at));
-    println!("  last updated {}", time(message.last_held_at));
+    println!("  held since {}", format_time(message.first_held_at));
+    println!("  last updated {}", format_time(message.last_held_at));
     println!("  next attempt: {}", describe_next_attempt(message));
     if event.is_ok() && message.reason != HoldReason::Conflict.as_str() {
         println!("  for a dry run: hapax try --held {id}");
@@ -64,11 +64,11 @@ fn print(comparison: &Beside) {
     println!("\nbody:\n{}", printable_lines(&String::from_utf8_lossy(&message.body)));
 }
 
-fn print_comparison(message: &HeldMessage, event: &Event, applied: Option<&StoredClaim>) {
+fn print_comparison(message: &HeldMessage, event: &DecodedEvent, applied: Option<&StoredClaim>) {
     let incoming = [
         ("event", event.id.clone()),
         ("type", event.event_type.clone()),
-        ("occurred at", event.occurred_at.map_or("-".to_owned(), time_utc)),
+        ("occurred at", event.occurred_at.map_or("-".to_owned(), format_time_utc)),
         ("message", message.message_id.clone()),
         ("digest", short_digest(&event.digest.0)),
     ];
@@ -80,7 +80,7 @@ fn print_comparison(message: &HeldMessage, event: &Event, applied: Option<&Store
     let stored = [
         event.id.clone(),
         applied.event_type.clone(),
-        applied.occurred_at.map_or("-".to_owned(), time),
+        applied.occurred_at.map_or("-".to_owned(), format_time),
         applied.message_id.clone(),
         short_digest(&applied.claim.digest),
     ];
@@ -89,7 +89,7 @@ fn print_comparison(message: &HeldMessage, event: &Event, applied: Option<&Store
         [mark.to_owned(), name.to_owned(), stored, incoming]
     });
     print_table(["", "", "APPLIED", "INCOMING"], rows);
-    println!("  applied at {}", time(applied.processed_at));
+    println!("  applied at {}", format_time(applied.processed_at));
     if applied.payload.is_none() {
         println!(
             "  the applied payload was not stored; add the event type to payloads.keep to compare \

@@ -14,7 +14,7 @@ use crate::cli::failure::{Failure, Result};
 use crate::cli::output::{config_flag, printable, shell_quote};
 use crate::cli::prompt;
 use crate::config::Config;
-use crate::event::{Event, Zone};
+use crate::event::{DecodedEvent, Zone};
 use crate::store::{Column, DbConnection, server_time_zone};
 
 const EVENTS_SHOWN: usize = 5;
@@ -145,7 +145,7 @@ fn time_zone(config: &Config, is_reachable: bool, settings: &mut Settings) -> Op
 }
 
 /// Decodes the samples as the service would.
-fn decode(samples: &[Sample], settings: &mut Settings) -> Result<Vec<Event>, String> {
+fn decode(samples: &[Sample], settings: &mut Settings) -> Result<Vec<DecodedEvent>, String> {
     let decode_with = |settings: &Settings| event_file::decode(samples, &settings.envelope()?);
     let decoded = decode_with(settings).or_else(|reason| {
         // A sample with an empty id part is rightly held, but still shows the payload's fields.
@@ -174,11 +174,11 @@ fn render(template: &Template, settings: &Settings, drafts: &[Draft]) -> Result<
     Ok(template.render(Some(&envelope)) + STATEMENT_HELP + &appliers)
 }
 
-fn print_envelope(settings: &Settings, events: &[Event], zone: Zone) {
+fn print_envelope(settings: &Settings, events: &[DecodedEvent], zone: Zone) {
     println!("\nEnvelope:\n");
     settings.to_toml().lines().for_each(|line| println!("  {}", printable(line)));
     println!("\nEvents in the samples:\n");
-    for Event { id, event_type, occurred_at, .. } in events.iter().take(EVENTS_SHOWN) {
+    for DecodedEvent { id, event_type, occurred_at, .. } in events.iter().take(EVENTS_SHOWN) {
         let time = occurred_at.map_or("none".into(), |time| zone.local(time).to_rfc3339());
         println!("  id {id:?}, type {event_type:?}, time {time}");
     }
@@ -230,7 +230,7 @@ fn columns(config: &Config) -> Result<Vec<Column>, String> {
     if config.database.url.missing_file().is_some() {
         return Ok(Vec::new());
     }
-    let query = |connection: &mut DbConnection| connection.database().columns();
+    let query = |connection: &mut DbConnection| connection.backend().columns();
     let found = config.store().run_alone(query).map_err(|error| error.to_string())?;
     found.map_err(|error| error.to_string())
 }

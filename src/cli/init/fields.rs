@@ -3,7 +3,7 @@
 use chrono::Datelike;
 
 use crate::event::json::{Json, Node};
-use crate::event::{TimeFormat, Timestamp, Zone, below, read_time};
+use crate::event::{TimeFormat, Timestamp, Zone, child_pointer, read_time};
 
 /// Deeper fields are not candidates for the envelope.
 const MAX_DEPTH: usize = 6;
@@ -155,7 +155,7 @@ impl<'a> Record<'a> {
 fn flatten<'a>(json: &'a Json<'a>, parent: &str, depth: usize, fields: &mut Vec<Field<'a>>) {
     let Node::Object(entries) = &json.node else { return };
     for (key, value) in entries {
-        let pointer = below(parent, key);
+        let pointer = child_pointer(parent, key);
         if depth < MAX_DEPTH {
             flatten(value, &pointer, depth + 1, fields);
         }

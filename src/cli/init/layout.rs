@@ -7,7 +7,7 @@ use super::identity::{EVENT_IDS, TYPES};
 use super::settings::{Choices, Settings, pointer};
 use crate::cli::event_file::{Sample, check_limits};
 use crate::event::json::{self, Json, Node};
-use crate::event::{Envelope, below};
+use crate::event::{Envelope, child_pointer};
 
 /// Maximum nesting depth of JSON embedded in strings.
 const MAX_DECODE_LEVELS: usize = 3;
@@ -115,12 +115,12 @@ fn find_embedded(json: &Json<'_>, pointer: &str, found: &mut BTreeSet<String>) {
     match &json.node {
         Node::Object(entries) => {
             for (key, value) in entries {
-                find_embedded(value, &below(pointer, key), found);
+                find_embedded(value, &child_pointer(pointer, key), found);
             }
         }
         Node::Array(elements) => {
             for element in elements {
-                find_embedded(element, &below(pointer, "*"), found);
+                find_embedded(element, &child_pointer(pointer, "*"), found);
             }
         }
         Node::String(text) => {

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, HashSet};
 
 use super::fields::normalize;
 use super::values::{Scalar, ValueType};
-use crate::store::{Column, Kind};
+use crate::store::{BackendInfo, Column};
 
 /// Leaves room for a suffix within PostgreSQL's limit of 63 bytes.
 const MAX_NAME_BYTES: usize = 58;
@@ -52,12 +52,12 @@ pub fn unused_name(wanted: &str, taken: &mut HashSet<String>) -> String {
     name
 }
 
-pub fn quoted(name: &str, kind: &Kind) -> String {
+pub fn quoted(name: &str, kind: &BackendInfo) -> String {
     let quote = if kind.feature == "mysql" { "`" } else { "\"" };
     format!("{quote}{}{quote}", name.replace(quote, &quote.repeat(2)))
 }
 
-pub fn create_table(name: &str, bindings: &[Binding], kind: &Kind) -> String {
+pub fn create_table(name: &str, bindings: &[Binding], kind: &BackendInfo) -> String {
     let (time, binary, options) = match kind.feature {
         // MySQL 5.7 defaults to latin1.
         "mysql" => ("DATETIME(6)", "MEDIUMBLOB", " DEFAULT CHARSET = utf8mb4"),

@@ -9,11 +9,11 @@ use super::schema::{
 use super::settings::key;
 use super::template::toml_string;
 use super::values::{Array, Scalar, ValueType, Values, is_identifier, pointer_to};
-use crate::applier::OF_THE_EVENT;
+use crate::applier::METADATA_PARAMETERS;
 use crate::cli::output::printable;
-use crate::event::Event;
+use crate::event::DecodedEvent;
 use crate::sql::BATCH;
-use crate::store::{Column, Kind};
+use crate::store::{BackendInfo, Column};
 
 pub struct Draft {
     pub event_type: String,
@@ -37,10 +37,15 @@ pub enum Table {
 }
 
 /// One draft per event type, in order of appearance. `ignored` fields are left out.
-pub fn drafts(events: &[Event], ignored: &[String], kind: &Kind, columns: &[Column]) -> Vec<Draft> {
+pub fn drafts(
+    events: &[DecodedEvent],
+    ignored: &[String],
+    kind: &BackendInfo,
+    columns: &[Column],
+) -> Vec<Draft> {
     let mut tables = columns.iter().map(|column| column.table_name.to_lowercase()).collect();
     let mut types = HashSet::new();
-    let draft = |first: &Event| {
+    let draft = |first: &DecodedEvent| {
         let events: Vec<_> = events.iter().filter(|e| e.event_type == first.event_type).collect();
         Draft::new(&events, Values::of(&events, ignored), kind, columns, &mut tables)
     };
@@ -49,9 +54,9 @@ pub fn drafts(events: &[Event], ignored: &[String], kind: &Kind, columns: &[Colu
 
 impl Draft {
     fn new(
-        events: &[&Event],
+        events: &[&DecodedEvent],
         values: Values,
-        kind: &Kind,
+        kind: &BackendInfo,
         columns: &[Column],
         tables: &mut HashSet<String>,
     ) -> Self {
@@ -165,7 +170,7 @@ impl Insert {
     fn new(
         name: &str,
         mut bindings: Vec<Binding>,
-        kind: &Kind,
+        kind: &BackendInfo,
         tables: &mut HashSet<String>,
     ) -> Self {
         let (mut parameters, mut columns) = (HashSet::new(), HashSet::new());
@@ -178,7 +183,7 @@ impl Insert {
         Self { name, bindings, table }
     }
 
-    fn sql(&self, kind: &Kind) -> String {
+    fn sql(&self, kind: &BackendInfo) -> String {
         let into: Vec<_> = self.bindings.iter().map(|item| quoted(&item.column, kind)).collect();
         let values: Vec<_> =
             self.bindings.iter().map(|item| format!(":{}", item.parameter)).collect();
@@ -225,7 +230,7 @@ fn bind(values: &Values, samples: usize) -> (Vec<Binding>, Vec<Binding>) {
         let is_item =
             !values.arrays.is_empty() && (scalar.path[0] == "item" || parameter == "item_index");
         let is_reserved =
-            is_item || parameter == BATCH || OF_THE_EVENT.contains(&parameter.as_str());
+            is_item || parameter == BATCH || METADATA_PARAMETERS.contains(&parameter.as_str());
         let needs_pointer = is_reserved || !scalar.path.iter().all(|key| is_identifier(key));
         if needs_pointer {
             let ascii: String = column.chars().filter(char::is_ascii).collect();
@@ -264,7 +269,7 @@ fn bind_elements(path: &[String], array: &Array, aliases: &mut HashSet<String>) 
 mod tests {
     use super::*;
     use crate::event::Envelope;
-    use crate::store::KINDS;
+    use crate::store::BACKENDS;
 
     /// Returns the statement, the proposed table, and the parameter specs followed by omitted
     /// fields.
@@ -278,7 +283,7 @@ mod tests {
             numbered_as: None,
         };
         let columns: Vec<Column> = columns.iter().map(column).collect();
-        let kind = KINDS.iter().find(|kind| kind.feature == "sqlite").unwrap();
+        let kind = BACKENDS.iter().find(|kind| kind.feature == "sqlite").unwrap();
         let Draft { statement, table, specs, left_out, .. } =
             drafts(&[event], &[], kind, &columns).remove(0);
         let proposed = match table {

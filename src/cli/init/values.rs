@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use super::fields::{is_key, is_time};
 use crate::event::json::{Json, Node};
-use crate::event::{Event, below};
+use crate::event::{DecodedEvent, child_pointer};
 
 const MIN_DECIMAL_SCALE: usize = 6;
 /// Leaves 20 of a column's 38 digits for the integer part.
@@ -93,7 +93,7 @@ pub fn is_identifier(name: &str) -> bool {
 }
 
 pub fn pointer_to(path: &[String]) -> String {
-    path.iter().fold(String::new(), |parent, key| below(&parent, key))
+    path.iter().fold(String::new(), |parent, key| child_pointer(&parent, key))
 }
 
 #[derive(Default)]
@@ -107,7 +107,7 @@ pub struct Values {
 }
 
 impl Values {
-    pub fn of(events: &[&Event], ignored: &[String]) -> Self {
+    pub fn of(events: &[&DecodedEvent], ignored: &[String]) -> Self {
         let mut values = Self::default();
         for event in events {
             values.collect(&event.payload.fields(), &[], ignored);

@@ -4,7 +4,7 @@ use chrono::{DateTime, Utc};
 
 use super::selector::{Field, Scope, Selector, Selectors};
 use super::settings::{EmptyIdParts, Preset, Settings};
-use crate::event::decoded::{Event, MAX_EVENT_ID_BYTES, MAX_EVENT_TYPE_BYTES};
+use crate::event::decoded::{DecodedEvent, MAX_EVENT_ID_BYTES, MAX_EVENT_TYPE_BYTES};
 use crate::event::digest::Digest;
 use crate::event::json::{self, Json, Node, quote};
 use crate::event::malformed::Malformed;
@@ -36,16 +36,16 @@ impl Settings {
         scope: Scope<'_>,
         event_type: String,
         time_zone: Zone,
-    ) -> Result<Event, Malformed> {
+    ) -> Result<DecodedEvent, Malformed> {
         let layout = self.layout(&event_type);
         let id = self.read_id(&layout.event_id, scope)?;
         check_key("event id", &id, MAX_EVENT_ID_BYTES)?;
         let occurred_at = self.read_time(&layout.occurred_at, scope, time_zone)?;
         let (payload, digest) = self.read_payload(&layout.payload, scope, &event_type)?;
         // An invalid trace context is no reason to hold an event.
-        let traceparent = scope.own.member("traceparent");
-        let traceparent = traceparent.or_else(|| scope.enclosing?.member("traceparent"));
-        Ok(Event {
+        let traceparent = scope.own.field("traceparent");
+        let traceparent = traceparent.or_else(|| scope.enclosing?.field("traceparent"));
+        Ok(DecodedEvent {
             id,
             event_type,
             occurred_at,
@@ -103,7 +103,7 @@ impl Settings {
                 return Ok((Payload::of(found), Digest::without(ignored, event_type, found)?));
             }
             Some(found) => found.text.to_owned(),
-            None if self.preset == Preset::CloudEvents => match scope.own.member("data_base64") {
+            None if self.preset == Preset::CloudEvents => match scope.own.field("data_base64") {
                 Some(data) => format!("{{\"data_base64\":{}}}", data.text),
                 None => "null".to_owned(),
             },
@@ -132,7 +132,7 @@ impl Settings {
             _ => return refuse(format!("the payload is {}, not an object", own.kind())),
         };
         for (name, field) in &self.include {
-            if own.member(name).is_some() {
+            if own.field(name).is_some() {
                 return refuse(format!(
                     "the payload already has a field {name:?}; use another name"
                 ));
@@ -179,15 +179,15 @@ fn text_of(selector: &Selector, scope: Scope<'_>) -> Result<String, Malformed> {
 
 /// Checks the attributes that CloudEvents 1.0 requires.
 fn check_cloudevents(json: &Json<'_>) -> Result<(), Malformed> {
-    if json.member("specversion").and_then(Json::as_str) != Some("1.0") {
+    if json.field("specversion").and_then(Json::as_str) != Some("1.0") {
         return Err(Malformed::new("not a CloudEvent: /specversion is not \"1.0\""));
     }
     for name in ["id", "source"] {
-        if json.member(name).and_then(Json::as_str).is_none_or(str::is_empty) {
+        if json.field(name).and_then(Json::as_str).is_none_or(str::is_empty) {
             return Err(Malformed(format!("not a CloudEvent: /{name} must be a non-empty string")));
         }
     }
-    match (json.member("data"), json.member("data_base64")) {
+    match (json.field("data"), json.field("data_base64")) {
         (Some(_), Some(_)) => Err(Malformed::new("the CloudEvent has both data and data_base64")),
         _ => Ok(()),
     }

@@ -11,7 +11,7 @@ use super::split::{self, Element};
 use super::validate::Finding;
 use super::{embedded, extract};
 use crate::event::body;
-use crate::event::decoded::Event;
+use crate::event::decoded::DecodedEvent;
 use crate::event::digest::Digest;
 use crate::event::json::{self, Json};
 use crate::event::malformed::Malformed;
@@ -43,7 +43,7 @@ pub struct Part {
 /// The result of reading one [`Part`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Content {
-    Event(Event),
+    Event(DecodedEvent),
     /// An event of this type, which is listed in `ignored_event_types`.
     Ignored(String),
     /// An element that is not a valid event. The other elements are not affected.
@@ -52,7 +52,7 @@ pub enum Content {
 
 impl Content {
     /// The event, or the reason why there is none.
-    pub fn into_event(self) -> Result<Event, Malformed> {
+    pub fn into_event(self) -> Result<DecodedEvent, Malformed> {
         match self {
             Self::Event(event) => Ok(event),
             Self::Malformed(error) => Err(error),
@@ -121,7 +121,7 @@ impl Envelope {
     ///
     /// # Errors
     /// The body is malformed, or contains another number of events.
-    pub fn read(&self, body: &str) -> Result<Event, Malformed> {
+    pub fn read(&self, body: &str) -> Result<DecodedEvent, Malformed> {
         match <[Part; 1]>::try_from(self.decode(body.as_bytes(), "message")?) {
             Ok([part]) => part.content.into_event(),
             Err(parts) => Err(Malformed(format!("expected one event, found {}", parts.len()))),
@@ -138,7 +138,7 @@ impl Envelope {
         body: &[u8],
         message_id: &str,
         index: Option<u32>,
-    ) -> Result<Event, Malformed> {
+    ) -> Result<DecodedEvent, Malformed> {
         let read = |text: &str, element: Option<(u32, &Json<'_>)>| {
             self.read_part(text, Origin { message_id, element }, &[], &mut 0)?.into_event()
         };

@@ -5,14 +5,14 @@ use base64::prelude::{BASE64_STANDARD, BASE64_URL_SAFE_NO_PAD, Engine};
 
 use super::pipeline::{Content, Envelope, Part};
 use super::split::MAX_ELEMENTS;
-use crate::event::decoded::Event;
+use crate::event::decoded::DecodedEvent;
 use crate::event::{body, json};
 
 fn envelope(keys: &str) -> Envelope {
     format!("{{ {keys} }}").parse::<toml::Value>().unwrap().try_into().unwrap()
 }
 
-fn read(text: &str) -> Result<Event, String> {
+fn read(text: &str) -> Result<DecodedEvent, String> {
     Envelope::default().read(text).map_err(|malformed| malformed.to_string())
 }
 
@@ -273,6 +273,6 @@ fn an_envelope_reads_its_own_example() {
         let event =
             envelope.read(&envelope.example("a.b", serde_json::json!({"n": "<&"}))).unwrap();
         assert_eq!(event.event_type, "a.b");
-        assert_eq!(event.payload.json().member("n").unwrap().as_str(), Some("<&"));
+        assert_eq!(event.payload.json().field("n").unwrap().as_str(), Some("<&"));
     }
 }

@@ -512,15 +512,15 @@ impl World {
             let event = message.body;
             self.instances[to.instance].in_transaction.remove(&event);
             let verdict = match end {
-                _ if is_down => Verdict::Lost,
+                _ if is_down => Verdict::ConnectionLost,
                 TxResult::Fails if is_alone && self.records[event as usize].is_rejected => {
                     Verdict::Held(HoldReason::Rejected)
                 }
-                TxResult::Fails => Verdict::Later,
+                TxResult::Fails => Verdict::Transient,
                 TxResult::LockTimeout => Verdict::Contended,
                 TxResult::Commits => self.claim(event),
             };
-            verdicts.push((message, if is_response_lost { Verdict::Later } else { verdict }));
+            verdicts.push((message, if is_response_lost { Verdict::Transient } else { verdict }));
         }
         self.deliver(to, Input::BatchFinished { batch, messages: verdicts });
     }
@@ -568,7 +568,7 @@ impl World {
     fn sample(&mut self) {
         self.samples += 1;
         for instance in &self.instances {
-            let memory = instance.scheduler.status(self.now).memory;
+            let memory = instance.scheduler.status(self.now).in_memory;
             assert!(memory <= self.plan.max_messages, "{memory} messages are in memory");
             self.peak_in_memory = self.peak_in_memory.max(memory);
         }
@@ -585,7 +585,7 @@ impl World {
 
     fn print_second(&self) {
         let status = self.instances[0].scheduler.status(self.now);
-        let suspended = status.types.iter().filter(|workload| workload.is_closed).count();
+        let suspended = status.types.iter().filter(|workload| workload.is_suspended).count();
         let waiting: usize = status.types.iter().map(|workload| workload.waiting).sum();
         println!(
             "{:.0} s: applied {} held {} rows {} receives {} memory {} waiting {waiting} \
@@ -595,7 +595,7 @@ impl World {
             self.held,
             self.database.rows(),
             self.receives,
-            status.memory,
+            status.in_memory,
             status.unready,
         );
     }

@@ -30,7 +30,7 @@ fn batch_updates_must_aggregate() {
         ),
     ] {
         for &dialect in ALL {
-            assert_eq!(parse(sql, dialect).updates_once_for_many(), expected, "{sql}");
+            assert_eq!(parse(sql, dialect).has_ungrouped_batch_update(), expected, "{sql}");
         }
     }
 }
@@ -121,7 +121,7 @@ fn mysql_workarounds() {
     ] {
         let statement = analyse(sql, Mysql);
         assert_eq!(statement.needs_limit_for_order(), needs_limit, "{sql}");
-        assert_eq!(statement.counts_otherwise(), counts_otherwise, "{sql}");
+        assert_eq!(statement.has_unreliable_mysql_row_count(), counts_otherwise, "{sql}");
     }
 }
 

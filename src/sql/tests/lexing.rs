@@ -2,7 +2,7 @@ use super::*;
 
 fn parameters(sql: &str, dialect: Dialect) -> Vec<String> {
     let statement = parse(sql, dialect);
-    let names: std::collections::BTreeSet<&str> = statement.named().collect();
+    let names: std::collections::BTreeSet<&str> = statement.parameter_names().collect();
     names.into_iter().map(str::to_owned).collect()
 }
 

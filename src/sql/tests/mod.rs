@@ -74,16 +74,18 @@ fn reformat(sql: &str, dialect: Dialect, rng: &mut StdRng) -> String {
 }
 
 fn results(it: &Statement) -> String {
-    let parameters: Vec<_> =
-        it.named().map(|name| (name, it.null_propagates(name), it.reads_as_json(name))).collect();
+    let parameters: Vec<_> = it
+        .parameter_names()
+        .map(|name| (name, it.null_propagates(name), it.reads_as_json(name)))
+        .collect();
     let flags = [
         it.returns_rows(),
         it.is_ordered(),
         it.needs_limit_for_order(),
         it.begins_with("update"),
         it.names_schema("shop"),
-        it.updates_once_for_many(),
-        it.counts_otherwise(),
+        it.has_ungrouped_batch_update(),
+        it.has_unreliable_mysql_row_count(),
     ];
     let keys = (it.row_key_parameters(), it.where_parameters().collect::<Vec<_>>());
     let all = (parameters, flags, keys, it.verb(), it.uses(), lint(&[(it, false)]));
@@ -106,7 +108,7 @@ fn damaged_statements_never_panic() {
         Routine::scan(&text, "ANSI_QUOTES");
         for statement in ALL.iter().filter_map(|dialect| Statement::parse(&text, *dialect).ok()) {
             assert!(!results(&statement).contains("panicked"), "{text}");
-            assert_eq!(statement.uses().len(), statement.named().count());
+            assert_eq!(statement.uses().len(), statement.parameter_names().count());
             accepted += 1;
         }
     }

@@ -9,7 +9,7 @@ use diesel::sql_types::{Nullable, Text};
 use diesel::{QueryResult, QueryableByName};
 
 use crate::sql::{Destination, Role, Table, Use};
-use crate::store::types::{ColumnType, Target, TimeType};
+use crate::store::types::{ColumnType, ParameterTarget, TimeType};
 
 /// A table's column or a procedure's argument.
 #[derive(Clone, QueryableByName)]
@@ -84,7 +84,7 @@ impl Catalog {
 
 /// The target of a use whose column needs `column`, on a database that does not infer parameter
 /// types. A column's limits apply only to a value that is stored in it unchanged.
-pub fn target(used: &Use, column: Target, has_exact_arithmetic: bool) -> Target {
+pub fn target(used: &Use, column: ParameterTarget, has_exact_arithmetic: bool) -> ParameterTarget {
     use ColumnType::{DoubleDecimal, Enum, Integer, Json, Number, Text, Time, Unknown};
     let is_stored = used.is_stored || matches!(used.destination, Destination::Argument(..));
     let column_type = match (used.role, column.column_type) {
@@ -114,5 +114,5 @@ pub fn target(used: &Use, column: Target, has_exact_arithmetic: bool) -> Target 
         (Role::Value, other) => other,
     };
     let is_operand = matches!(used.role, Role::Factor | Role::Term);
-    Target { column_type, is_operand, is_conditional: used.is_conditional, ..column }
+    ParameterTarget { column_type, is_operand, is_conditional: used.is_conditional, ..column }
 }

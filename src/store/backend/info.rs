@@ -4,8 +4,7 @@ use crate::sql::Dialect;
 
 /// The properties of a backend that are known without a connection.
 #[derive(Debug)]
-// RENAME Kind BackendInfo
-pub struct Kind {
+pub struct BackendInfo {
     /// The Cargo feature that enables the backend.
     pub feature: &'static str,
     pub dialect: Dialect,
@@ -34,7 +33,7 @@ pub struct Kind {
     pub is_auth_failure: fn(&str) -> bool,
 }
 
-impl Kind {
+impl BackendInfo {
     pub fn quote(&self) -> char {
         if self.dialect != Dialect::Postgres { '`' } else { '"' }
     }

@@ -6,7 +6,7 @@ use diesel::result::{Error, QueryResult};
 
 use super::traits::TransactionOps;
 use crate::sql::Statement;
-use crate::store::types::{ErrorClass, Target, Value};
+use crate::store::types::{ErrorClass, ParameterTarget, Value};
 
 /// One statement of an applier, with its options.
 #[derive(Debug, Clone)]
@@ -26,7 +26,7 @@ pub struct Plan {
     /// The statements as they are sent.
     pub steps: Vec<Step>,
     /// For each step, a target for each occurrence of a parameter.
-    pub targets: Vec<Vec<Target>>,
+    pub targets: Vec<Vec<ParameterTarget>>,
     /// MySQL and SQLite: a query that returns 1 while the column types are unchanged.
     pub unchanged: String,
     /// PostgreSQL: the block that runs a batch.
@@ -67,26 +67,24 @@ pub trait ScriptOps {
     fn run(&mut self, plan: &Plan, events: &[&[StepValues<'_>]]) -> QueryResult<Vec<Failure>>;
 
     /// Executes one statement for a dry run.
-    // RENAME show dry_run
-    fn show(
+    fn dry_run(
         &mut self,
         statement: &Statement,
-        targets: &[Target],
+        targets: &[ParameterTarget],
         values: &[Value<'_>],
-    ) -> QueryResult<Shown>;
+    ) -> QueryResult<StatementOutput>;
 
     /// Runs a query, and returns the column `body` of its rows.
-    // RENAME bodies query_bodies
-    fn bodies(
+    fn query_bodies(
         &mut self,
         statement: &Statement,
-        targets: &[Target],
+        targets: &[ParameterTarget],
         values: &[Value<'_>],
     ) -> QueryResult<Vec<String>>;
 
     /// Executes a statement whose only parameter is a whole batch. Returns the affected row count.
-    // RENAME run_over execute_for_batch
-    fn run_over(&mut self, statement: &Statement, batch: &Value<'_>) -> QueryResult<usize>;
+    fn execute_for_batch(&mut self, statement: &Statement, batch: &Value<'_>)
+    -> QueryResult<usize>;
 }
 
 /// An event whose statements failed.
@@ -105,8 +103,7 @@ pub fn columns_changed() -> Error {
 
 /// The result of one statement in a dry run.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-// RENAME Shown StatementOutput
-pub struct Shown {
+pub struct StatementOutput {
     /// The number of rows changed or returned.
     pub changed: usize,
     /// The rows as JSON (PostgreSQL only).
@@ -139,7 +136,7 @@ impl Step {
     pub fn wrong_count(&self, changed: usize) -> Option<(ErrorClass, String)> {
         let (number, rows) = (self.number, self.rows.filter(|rows| *rows != changed)?);
         Some((
-            ErrorClass::Later,
+            ErrorClass::Transient,
             format!("statement {number} changed {changed} rows instead of {rows}"),
         ))
     }
@@ -153,8 +150,8 @@ impl Step {
     ) -> QueryResult<Option<(ErrorClass, String)>> {
         match result {
             Ok(changed) => Ok(self.wrong_count(changed)),
-            Err(error) => match connection.class_of(&error) {
-                class @ (ErrorClass::Never | ErrorClass::Later) => {
+            Err(error) => match connection.classify(&error) {
+                class @ (ErrorClass::Permanent | ErrorClass::Transient) => {
                     Ok(Some((class, error.to_string())))
                 }
                 _ => Err(error),

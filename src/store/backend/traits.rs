@@ -9,8 +9,8 @@ use diesel_migrations::EmbeddedMigrations;
 use crate::event::Zone;
 use crate::store::time_zone::ZoneSample;
 use crate::store::types::{
-    ClaimResults, DatedClaim, ErrorClass, EventKey, Frame, NewClaim, NewHeldMessage,
-    NewOutboxMessage, NewPayload, StoredClaim,
+    ClaimResults, DatedClaim, ErrorClass, EventKey, NewClaim, NewHeldMessage, NewOutboxMessage,
+    NewPayload, StoredClaim, TxContext,
 };
 
 pub trait TransactionOps {
@@ -25,8 +25,12 @@ pub trait TransactionOps {
 
     /// Begins a transaction and resets any session state left by earlier events, in one round trip.
     /// `zone` comes from [`Self::zone_setting`].
-    fn begin(&mut self, session_state: &mut String, zone: &str, context: &Frame)
-    -> QueryResult<()>;
+    fn begin(
+        &mut self,
+        session_state: &mut String,
+        zone: &str,
+        context: &TxContext,
+    ) -> QueryResult<()>;
 
     /// The SQL value that selects a session time zone. Fails if the server cannot use the zone.
     fn zone_setting(&mut self, _: Zone) -> QueryResult<String> {
@@ -39,20 +43,18 @@ pub trait TransactionOps {
 
     /// Commits in one round trip. Fails if the original transaction has ended or the condition in
     /// `context` does not hold.
-    fn commit(&mut self, session_state: &str, context: &Frame) -> QueryResult<()>;
+    fn commit(&mut self, session_state: &str, context: &TxContext) -> QueryResult<()>;
 
     /// Classifies an error, which must come from the most recent statement on this connection.
-    // RENAME class_of classify
-    fn class_of(&mut self, error: &Error) -> ErrorClass;
+    fn classify(&mut self, error: &Error) -> ErrorClass;
 
     /// Like [`Self::has_ended`], but may use a round trip for a more reliable result.
-    // RENAME has_ended_surely has_ended_on_server
-    fn has_ended_surely(&mut self) -> bool {
+    fn has_ended_on_server(&mut self) -> bool {
         self.has_ended()
     }
 
     /// After a rollback, whether an applier's statement had already committed the claims.
-    fn was_committed(&mut self, _: &Frame) -> bool {
+    fn was_committed(&mut self, _: &TxContext) -> bool {
         false
     }
 }
@@ -60,7 +62,7 @@ pub trait TransactionOps {
 /// Queries on `processed_event` and its companion tables.
 pub trait ClaimOps {
     /// Inserts claims, which must be sorted by key.
-    fn claim(&mut self, claims: &[NewClaim<'_>], context: &Frame) -> QueryResult<ClaimResults>;
+    fn claim(&mut self, claims: &[NewClaim<'_>], context: &TxContext) -> QueryResult<ClaimResults>;
 
     fn find_claim(&mut self, key: &EventKey) -> QueryResult<Option<StoredClaim>>;
 
@@ -76,12 +78,11 @@ pub trait ClaimOps {
         &mut self,
         key: &EventKey,
         until: NaiveDateTime,
-        context: &Frame,
+        context: &TxContext,
     ) -> QueryResult<usize>;
 
     /// Deletes the marks that prematurely committed transactions left for an event (MySQL only).
-    // RENAME forget_mark clear_in_doubt_mark
-    fn forget_mark(&mut self, _key: &EventKey, _frame: &Frame) -> QueryResult<()> {
+    fn clear_in_doubt_mark(&mut self, _key: &EventKey, _frame: &TxContext) -> QueryResult<()> {
         Ok(())
     }
 
@@ -174,8 +175,7 @@ pub trait ServerOps {
     }
 
     /// The reason why a rollback might not undo every change, if there is one.
-    // RENAME lasting rollback_hazard
-    fn lasting(&mut self) -> QueryResult<Option<String>> {
+    fn rollback_hazard(&mut self) -> QueryResult<Option<String>> {
         Ok(None)
     }
 }

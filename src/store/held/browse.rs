@@ -67,13 +67,11 @@ pub struct HeldFilter {
     pub queue: Option<String>,
     pub event_type: Option<String>,
     pub cause: Option<i64>,
-    // RENAME for_a_person only_dead_letters
-    pub for_a_person: bool,
+    pub only_dead_letters: bool,
     /// Only those with, or only those without, a scheduled retry.
     pub is_retrying: Option<bool>,
     pub reason: Option<&'static str>,
-    // RENAME but_unclear exclude_in_doubt
-    pub but_unclear: bool,
+    pub exclude_in_doubt: bool,
     /// Compared with the time when the message was first held.
     pub held_before: Option<NaiveDateTime>,
     pub after_id: Option<i64>,
@@ -90,8 +88,7 @@ pub fn list_held(
 }
 
 /// Like [`list_held`], without the bodies.
-// RENAME brief_held list_held_brief
-pub fn brief_held(
+pub fn list_held_brief(
     tx: &mut DbConnection,
     consumer: &str,
     filter: &HeldFilter,
@@ -123,7 +120,7 @@ fn filtered<'a>(
     if let Some(cause) = filter.cause {
         query = query.filter(h::cause.eq(cause));
     }
-    if filter.for_a_person {
+    if filter.only_dead_letters {
         query = query.filter(h::next_try.is_null());
     }
     query = match filter.is_retrying {
@@ -139,7 +136,7 @@ fn filtered<'a>(
         Some(reason) => query.filter(h::reason.eq(reason)),
         None => query,
     };
-    if filter.but_unclear {
+    if filter.exclude_in_doubt {
         query = query.filter(h::reason.ne(HoldReason::Unclear.as_str()));
     }
     if let Some(time) = filter.held_before {
@@ -193,8 +190,7 @@ pub fn newest_of_cause(
 }
 
 /// A held message, followed by others for the same event, up to `limit` in total.
-// RENAME with_copies held_with_copies
-pub fn with_copies(
+pub fn held_with_copies(
     tx: &mut DbConnection,
     consumer: &str,
     message: &HeldMessage,

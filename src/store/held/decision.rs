@@ -5,7 +5,7 @@ use diesel::prelude::*;
 use sha2::{Digest, Sha256};
 
 use super::browse::HeldMessage;
-use super::update::{lock, release};
+use super::update::{delete_held, lock_held};
 use crate::store::connection::DbConnection;
 use crate::store::schema::held_decision as d;
 use crate::store::text::{Decoded, DecodedOption, storable, storable_option};
@@ -15,26 +15,23 @@ pub enum Decision<'a> {
     /// An operator handled the event manually. It is claimed, so later copies are duplicates.
     Settled,
     /// Discarded without a claim, because the message is malformed or conflicts with a claim.
-    // RENAME Dismissed Discarded
-    Dismissed,
+    Discarded,
     /// Purged after the retention period. A later copy is treated as a new message.
-    // RENAME Forgotten Purged
-    Forgotten,
+    Purged,
     /// Applied with this JSON payload instead of the original.
     Corrected(&'a str),
     /// An outbox message was discarded.
-    // RENAME Unsent OutboxDiscarded
-    Unsent,
+    OutboxDiscarded,
 }
 
 impl Decision<'_> {
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Settled => "settled",
-            Self::Dismissed => "dismissed",
-            Self::Forgotten => "forgotten",
+            Self::Discarded => "dismissed",
+            Self::Purged => "forgotten",
             Self::Corrected(_) => "corrected",
-            Self::Unsent => "unsent",
+            Self::OutboxDiscarded => "unsent",
         }
     }
 }
@@ -67,19 +64,18 @@ pub struct HeldDecision {
 
 /// Deletes a held message and records the decision. Returns `false` if the message was no longer
 /// held. Must run in a transaction.
-// RENAME decide resolve_held
-pub fn decide(
+pub fn resolve_held(
     tx: &mut DbConnection,
     consumer: &str,
     message: &HeldMessage,
     operator: Operator<'_>,
     decision: Decision<'_>,
 ) -> QueryResult<bool> {
-    let locked = lock(tx, &[message])?;
+    let locked = lock_held(tx, &[message])?;
     if locked.reason(message).is_none() {
         return Ok(false);
     }
-    release(tx, consumer, &[message], &locked)?;
+    delete_held(tx, consumer, &[message], &locked)?;
     let payload = match decision {
         Decision::Corrected(payload) => Some(payload),
         _ => None,

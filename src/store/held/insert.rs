@@ -8,7 +8,7 @@ use diesel::prelude::*;
 
 use super::browse::HeldMessage;
 use super::cause::{Cause, add_delta, apply_deltas, limit_causes};
-use super::update::{Renewal, renew};
+use super::update::{HeldUpdate, update_held};
 use crate::outcome::HoldReason;
 use crate::store::connection::DbConnection;
 use crate::store::schema::held_message as h;
@@ -19,8 +19,7 @@ use crate::store::types::NewHeldMessage;
 /// Must run in a transaction.
 ///
 /// Fails with a unique violation if another instance inserts a copy concurrently.
-// RENAME park hold_messages
-pub fn park(
+pub fn hold_messages(
     tx: &mut DbConnection,
     consumer: &str,
     messages: Vec<NewHeldMessage>,
@@ -79,18 +78,18 @@ pub fn park(
             let event = row.event_id.iter_mut().chain(&mut row.event_type);
             event.chain([&mut row.message_id, &mut row.detail])
         });
-        tx.database().make_storable(texts.collect())?;
-        tx.database().insert_held(&rows)?;
+        tx.backend().make_storable(texts.collect())?;
+        tx.backend().insert_held(&rows)?;
     }
     apply_deltas(tx, consumer, &changes)?;
-    let updates = in_doubt.iter().map(|(row, copy)| Renewal {
+    let updates = in_doubt.iter().map(|(row, copy)| HeldUpdate {
         detail: &copy.detail,
         // A dead letter stays a dead letter.
         next_try: row.next_try.and(copy.next_try),
         in_doubt_since: Some(copy.last_held_at),
-        ..Renewal::of(row, HoldReason::Unclear)
+        ..HeldUpdate::dead_letter(row, HoldReason::Unclear)
     });
-    renew(tx, consumer, &updates.collect::<Vec<_>>())
+    update_held(tx, consumer, &updates.collect::<Vec<_>>())
 }
 
 /// Removes the messages that are already held from `set`. Returns each with its row id, and with

@@ -8,13 +8,14 @@ mod schedule;
 mod update;
 
 pub use browse::{
-    HeldBrief, HeldFilter, HeldMessage, brief_held, find_by_hold_key, find_held, list_held,
-    newest_of_cause, unknown_queues, with_copies,
+    HeldBrief, HeldFilter, HeldMessage, find_by_hold_key, find_held, held_with_copies, list_held,
+    list_held_brief, newest_of_cause, unknown_queues,
 };
 pub use cause::{HeldCause, assign_causes, held_causes};
-pub use decision::{Decision, HeldDecision, Operator, decide, decisions};
-pub use insert::park;
+pub use decision::{Decision, HeldDecision, Operator, decisions, resolve_held};
+pub use insert::hold_messages;
 pub use schedule::{
-    Due, bring_back_held, compare_again, look, reset_retry_deadlines, schedule_some, take,
+    HeldScan, lease_due_held, recheck_held_copies, reset_far_future_held, reset_retry_deadlines,
+    scan_held, schedule_cause_retries,
 };
-pub use update::{Locked, Renewal, lock, release, renew};
+pub use update::{HeldUpdate, LockedHeld, delete_held, lock_held, update_held};

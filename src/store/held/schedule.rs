@@ -15,8 +15,7 @@ use crate::store::text::{Decoded, storable};
 
 /// The result of [`scan_held`].
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-// RENAME Due HeldScan
-pub struct Due {
+pub struct HeldScan {
     /// The event types that have due messages.
     pub event_types: Vec<String>,
     pub causes: Vec<HeldCause>,
@@ -30,13 +29,12 @@ fn types_of(causes: &[HeldCause]) -> BTreeSet<&String> {
 
 /// Makes messages due now if they are scheduled more than `max_backoff` ahead, as happens after a
 /// clock jump. Returns the number changed.
-// RENAME bring_back_held reset_far_future_held
-pub fn bring_back_held(
+pub fn reset_far_future_held(
     tx: &mut DbConnection,
     consumer: &str,
     max_backoff: TimeDelta,
 ) -> QueryResult<usize> {
-    let now = tx.database().now()?;
+    let now = tx.backend().now()?;
     let causes = held_causes(tx, consumer)?;
     let reschedule = |event_type: &String| {
         let of_type = h::table
@@ -68,14 +66,13 @@ pub fn reset_retry_deadlines(
 }
 
 /// Finds the event types with due messages. The cost does not depend on how many are held.
-// RENAME look scan_held
-pub fn look(
+pub fn scan_held(
     tx: &mut DbConnection,
     consumer: &str,
     queues: &[&str],
     event_types: &[String],
-) -> QueryResult<Due> {
-    let now = tx.database().now()?;
+) -> QueryResult<HeldScan> {
+    let now = tx.backend().now()?;
     let causes = held_causes(tx, consumer)?;
     let mut due_types = Vec::new();
     let (held, started) = (types_of(&causes), Instant::now());
@@ -96,7 +93,7 @@ pub fn look(
     }
     let paused: Vec<Decoded> =
         paused::table.filter(paused::consumer.eq(consumer)).select(paused::subject).load(tx)?;
-    Ok(Due {
+    Ok(HeldScan {
         event_types: due_types,
         causes,
         paused: paused.into_iter().map(String::from).collect(),
@@ -110,8 +107,7 @@ const MAX_SUSPECTS: i64 = 16;
 /// Leases due messages, most overdue first. Each lease gets up to a minute of jitter, so a message
 /// that crashes the process is not leased with the same batch again. Suspected poison messages are
 /// leased separately, so their crashes do not count against healthy messages.
-// RENAME take lease_due_held
-pub fn take(
+pub fn lease_due_held(
     tx: &mut DbConnection,
     consumer: &str,
     event_type: &str,
@@ -122,31 +118,30 @@ pub fn take(
     let is_suspect = |tries: i32| tries.unsigned_abs() >= SUSPECT_DELIVERIES;
     let event_type = &storable(tx, event_type)?;
     // Lock one row first to choose the limit, because locked rows are hidden from other instances.
-    let first = tx.database().lock_due(consumer, event_type, queues, 1)?;
+    let first = tx.backend().lock_due(consumer, event_type, queues, 1)?;
     let leases_suspects = first.iter().any(|(_, tries)| is_suspect(*tries));
     let limit = if leases_suspects { limit.min(MAX_SUSPECTS) } else { limit };
-    let mut due = tx.database().lock_due(consumer, event_type, queues, limit)?;
+    let mut due = tx.backend().lock_due(consumer, event_type, queues, limit)?;
     due.retain(|(_, tries)| is_suspect(*tries) == leases_suspects);
     let ids: Vec<i64> = due.into_iter().map(|(id, _)| id).collect();
     if ids.is_empty() {
         return Ok(Vec::new());
     }
-    tx.database().lease_held(&ids, lease.num_seconds())?;
+    tx.backend().lease_held(&ids, lease.num_seconds())?;
     h::table.filter(h::id.eq_any(ids)).order(h::id).select(HeldMessage::as_select()).load(tx)
 }
 
 /// Makes up to `limit` messages of a cause due now and resets their failure history. Covers ids
 /// above `after` and up to `last`, and skips messages that need an operator's decision. Returns the
 /// last id visited, or `None` when finished.
-// RENAME schedule_some schedule_cause_retries
-pub fn schedule_some(
+pub fn schedule_cause_retries(
     tx: &mut DbConnection,
     consumer: &str,
     cause: i64,
     (after, last): (i64, i64),
     limit: i64,
 ) -> QueryResult<Option<i64>> {
-    let now = tx.database().now()?;
+    let now = tx.backend().now()?;
     let need_decision = HoldReason::ALL.into_iter().filter(|reason| reason.needs_word());
     let need_decision = need_decision.map(HoldReason::as_str);
     let ids: Vec<i64> = h::table
@@ -169,15 +164,14 @@ pub fn schedule_some(
 /// Schedules an event's other held messages for comparison with the claim that an operator's action
 /// has just created. Duplicates are then deleted, and the rest are held as conflicts.
 /// `only_corrections` restricts this to messages with a pending correction.
-// RENAME compare_again recheck_held_copies
-pub fn compare_again(
+pub fn recheck_held_copies(
     tx: &mut DbConnection,
     consumer: &str,
     event_id: &str,
     event_type: &str,
     only_corrections: bool,
 ) -> QueryResult<()> {
-    let now = tx.database().now()?;
+    let now = tx.backend().now()?;
     // Conflicts were compared already.
     let is_eligible = |reason: &HoldReason| {
         if only_corrections {

@@ -14,13 +14,12 @@ use crate::store::text::{Decoded, truncate_detail};
 
 /// Held messages that are locked until the transaction ends.
 #[derive(Default)]
-// RENAME Locked LockedHeld
-pub struct Locked {
+pub struct LockedHeld {
     /// Maps a row id to its cause id and hold reason.
     rows: HashMap<i64, (i64, String)>,
 }
 
-impl Locked {
+impl LockedHeld {
     /// The current hold reason; `None` if the message is no longer held.
     pub fn reason(&self, message: &HeldMessage) -> Option<&str> {
         self.rows.get(&message.id).map(|(_, reason)| reason.as_str())
@@ -29,10 +28,9 @@ impl Locked {
 
 /// Locks the messages that are still held. Also compares message ids, because a row id can be
 /// reused after the database is restored from a backup.
-// RENAME lock lock_held
-pub fn lock(tx: &mut DbConnection, messages: &[&HeldMessage]) -> QueryResult<Locked> {
+pub fn lock_held(tx: &mut DbConnection, messages: &[&HeldMessage]) -> QueryResult<LockedHeld> {
     if messages.is_empty() {
-        return Ok(Locked::default());
+        return Ok(LockedHeld::default());
     }
     let ids: Vec<i64> = messages.iter().map(|message| message.id).collect();
     let rows = || h::table.filter(h::id.eq_any(&ids));
@@ -44,13 +42,12 @@ pub fn lock(tx: &mut DbConnection, messages: &[&HeldMessage]) -> QueryResult<Loc
     let same = found.into_iter().filter(|(id, .., message_id, element)| {
         expected.contains(&(*id, message_id.0.as_str(), *element))
     });
-    Ok(Locked { rows: same.map(|(id, cause, reason, ..)| (id, (cause, reason))).collect() })
+    Ok(LockedHeld { rows: same.map(|(id, cause, reason, ..)| (id, (cause, reason))).collect() })
 }
 
 /// The new state of a message that remains held.
 #[derive(Debug, Clone)]
-// RENAME Renewal HeldUpdate
-pub struct Renewal<'a> {
+pub struct HeldUpdate<'a> {
     /// The row as it was when leased.
     pub message: &'a HeldMessage,
     /// The event id and type under the current configuration, if the body can be parsed.
@@ -69,10 +66,9 @@ pub struct Renewal<'a> {
     pub in_doubt_since: Option<NaiveDateTime>,
 }
 
-impl<'a> Renewal<'a> {
+impl<'a> HeldUpdate<'a> {
     /// An update that makes the message a dead letter with this reason.
-    // RENAME of dead_letter
-    pub fn of(message: &'a HeldMessage, reason: HoldReason) -> Self {
+    pub fn dead_letter(message: &'a HeldMessage, reason: HoldReason) -> Self {
         Self {
             message,
             event: message.event_id.as_deref().zip(message.event_type.as_deref()),
@@ -88,20 +84,23 @@ impl<'a> Renewal<'a> {
 
 /// Updates held messages. Skips a row whose reason was changed concurrently, unless the update
 /// marks it as in doubt. Must run in a transaction.
-// RENAME renew update_held
-pub fn renew(tx: &mut DbConnection, consumer: &str, updates: &[Renewal<'_>]) -> QueryResult<()> {
+pub fn update_held(
+    tx: &mut DbConnection,
+    consumer: &str,
+    updates: &[HeldUpdate<'_>],
+) -> QueryResult<()> {
     if updates.is_empty() {
         return Ok(());
     }
     let messages: Vec<&HeldMessage> = updates.iter().map(|update| update.message).collect();
-    let locked = lock(tx, &messages)?;
+    let locked = lock_held(tx, &messages)?;
     let mut changes = BTreeMap::new();
-    let cause = |update: &Renewal<'_>| {
+    let cause = |update: &HeldUpdate<'_>| {
         let event_type = update.event.map(|(_, event_type)| event_type);
         Cause::new(consumer, event_type, update.reason.as_str(), &truncate_detail(update.detail))
     };
     let causes = limit_causes(tx, consumer, updates.iter().map(cause).collect())?;
-    let texts_of = |update: &Renewal<'_>| {
+    let texts_of = |update: &HeldUpdate<'_>| {
         let (id, event_type) = update.event.unzip();
         (id.map(str::to_owned), event_type.map(str::to_owned), truncate_detail(update.detail))
     };
@@ -109,7 +108,7 @@ pub fn renew(tx: &mut DbConnection, consumer: &str, updates: &[Renewal<'_>]) -> 
     let all = texts
         .iter_mut()
         .flat_map(|(id, event_type, detail)| id.iter_mut().chain(event_type).chain([detail]));
-    tx.database().make_storable(all.collect())?;
+    tx.backend().make_storable(all.collect())?;
     for ((update, cause), (event_id, event_type, detail)) in updates.iter().zip(causes).zip(texts) {
         let (message, reason) = (update.message, update.reason.as_str());
         let Some((before, current_reason)) = locked.rows.get(&message.id) else { continue };
@@ -141,12 +140,11 @@ pub fn renew(tx: &mut DbConnection, consumer: &str, updates: &[Renewal<'_>]) -> 
 }
 
 /// Deletes the messages whose events this transaction settles, if they are still held.
-// RENAME release delete_held
-pub fn release(
+pub fn delete_held(
     tx: &mut DbConnection,
     consumer: &str,
     messages: &[&HeldMessage],
-    locked: &Locked,
+    locked: &LockedHeld,
 ) -> QueryResult<()> {
     let (mut ids, mut changes) = (Vec::with_capacity(messages.len()), BTreeMap::new());
     for message in messages {

@@ -15,14 +15,13 @@ use crate::store::text::storable;
 
 /// Makes messages due now and resets their attempt counts. Skips messages due within `lease`,
 /// because they may be in flight. Returns the number changed.
-// RENAME send_again retry_outgoing
-pub fn send_again(
+pub fn retry_outgoing(
     tx: &mut DbConnection,
     consumer: &str,
     ids: &[i64],
     lease: TimeDelta,
 ) -> QueryResult<usize> {
-    let now = tx.database().now()?;
+    let now = tx.backend().now()?;
     let is_unleased = o::next_try.is_null().or(o::next_try.le(now)).or(o::next_try.gt(now + lease));
     let messages = o::table.filter(o::consumer.eq(consumer)).filter(o::id.eq_any(ids));
     diesel::update(messages.filter(is_unleased))
@@ -43,7 +42,7 @@ pub fn discard_outgoing(
     lease: TimeDelta,
     operator: Operator<'_>,
 ) -> QueryResult<usize> {
-    let now = tx.database().now()?;
+    let now = tx.backend().now()?;
     let chosen = || o::table.filter(o::consumer.eq(consumer)).filter(o::id.eq_any(ids));
     let is_unleased = o::next_try.le(now).or(o::next_try.gt(now + lease));
     let (mut inactive, mut drained) = (unknown_targets(tx, consumer, declared)?, Vec::new());
@@ -97,7 +96,7 @@ fn record_outbox_discards(
                 d::decided_by.eq(storable(tx, operator.name)?),
                 d::note.eq(storable(tx, operator.note)?),
                 d::decided_at.eq(chrono::Utc::now().naive_utc()),
-                d::decision.eq(Decision::Unsent.as_str()),
+                d::decision.eq(Decision::OutboxDiscarded.as_str()),
             ))
             .execute(tx)?;
     }

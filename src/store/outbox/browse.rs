@@ -50,8 +50,7 @@ pub fn count_outgoing(
 #[derive(Debug, Clone, Default)]
 pub struct OutboxFilter {
     pub target: Option<String>,
-    // RENAME for_a_person is_dead_letter
-    pub for_a_person: Option<bool>,
+    pub is_dead_letter: Option<bool>,
     pub after_id: Option<i64>,
 }
 
@@ -67,7 +66,7 @@ pub fn list_outgoing(
     if let Some(target) = &filter.target {
         query = query.filter(o::target.eq(target));
     }
-    match filter.for_a_person {
+    match filter.is_dead_letter {
         Some(true) => query = query.filter(o::next_try.is_null()),
         Some(false) => query = query.filter(o::next_try.is_not_null()),
         None => {}
@@ -79,8 +78,7 @@ pub fn list_outgoing(
 }
 
 /// An unsent message and its payload.
-// RENAME outgoing find_outgoing
-pub fn outgoing(
+pub fn find_outgoing(
     tx: &mut DbConnection,
     consumer: &str,
     id: i64,

@@ -16,8 +16,7 @@ const LEASE_SLACK: TimeDelta = TimeDelta::milliseconds(2_900);
 
 /// Selects the due messages to lease.
 #[derive(Debug, Clone, Copy)]
-// RENAME Take LeaseRequest
-pub struct Take<'a> {
+pub struct LeaseRequest<'a> {
     pub consumer: &'a str,
     pub target: &'a str,
     /// A lower bound on the due time. Avoids rescanning deleted rows that the database retains for
@@ -31,9 +30,8 @@ pub struct Take<'a> {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-// RENAME Taken LeasedBatch
-pub struct Taken {
-    pub messages: Vec<TakenMessage>,
+pub struct LeasedBatch {
+    pub messages: Vec<LeasedMessage>,
     pub has_more: bool,
     /// The caller had no capacity for even the first due message.
     pub is_full: bool,
@@ -42,14 +40,12 @@ pub struct Taken {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-// RENAME TakenMessage LeasedMessage
-pub struct TakenMessage {
+pub struct LeasedMessage {
     pub message: OutboxMessage,
     /// JSON text.
     pub payload: String,
     /// The id of the message that must be sent first.
-    // RENAME behind predecessor
-    pub behind: Option<i64>,
+    pub predecessor: Option<i64>,
 }
 
 /// Lets an instance check that it still owns an outbox row.
@@ -80,7 +76,7 @@ pub fn due_targets(
     targets: &[&str],
     since: Option<TimeDelta>,
 ) -> QueryResult<Vec<usize>> {
-    let now = tx.database().now()?;
+    let now = tx.backend().now()?;
     let mut due = Vec::new();
     for (index, target) in targets.iter().enumerate() {
         let mut query = o::table
@@ -101,27 +97,25 @@ pub fn due_targets(
 
 /// Makes messages due now if they are scheduled more than `max_backoff` ahead, as happens after a
 /// clock jump. Returns the number changed.
-// RENAME bring_back_outgoing reset_far_future_outgoing
-pub fn bring_back_outgoing(
+pub fn reset_far_future_outgoing(
     tx: &mut DbConnection,
     consumer: &str,
     targets: &[String],
     max_backoff: TimeDelta,
 ) -> QueryResult<usize> {
-    let now = tx.database().now()?;
+    let now = tx.backend().now()?;
     let of_targets = o::table.filter(o::consumer.eq(consumer)).filter(o::target.eq_any(targets));
     let late = of_targets.filter(o::next_try.gt(now + max_backoff));
     diesel::update(late).set(o::next_try.eq(now)).execute(tx)
 }
 
 /// Leases a target's due messages, most overdue first, while `has_capacity(id, bytes)` is true.
-// RENAME take_outgoing lease_outgoing
-pub fn take_outgoing(
+pub fn lease_outgoing(
     tx: &mut DbConnection,
-    request: Take<'_>,
+    request: LeaseRequest<'_>,
     mut has_capacity: impl FnMut(i64, usize) -> bool,
-) -> QueryResult<Taken> {
-    let now = tx.database().now()?;
+) -> QueryResult<LeasedBatch> {
+    let now = tx.backend().now()?;
     let mut due = o::table
         .filter(o::consumer.eq(request.consumer))
         .filter(o::target.eq(request.target))
@@ -141,7 +135,7 @@ pub fn take_outgoing(
     found.truncate(fitting);
     let ids: Vec<i64> = found.iter().map(|(id, ..)| *id).collect();
     let Some((_, up_to, _)) = found.pop() else {
-        return Ok(Taken { is_full: has_more, has_more, ..Taken::default() });
+        return Ok(LeasedBatch { is_full: has_more, has_more, ..LeasedBatch::default() });
     };
     // An instance that selected the same rows blocks here, then finds them no longer due.
     let until = now + request.lease;
@@ -157,13 +151,13 @@ pub fn take_outgoing(
     let ordered = leased.iter().filter(|(message, _)| message.ordering_key.is_some());
     let ordered: Vec<i64> = ordered.map(|(message, _)| message.id).collect();
     let behind = predecessors(tx, &ordered, request.stops_at_dead)?;
-    let with_predecessor = |(message, payload): (OutboxMessage, String)| TakenMessage {
-        behind: behind.get(&message.id).copied().flatten(),
+    let with_predecessor = |(message, payload): (OutboxMessage, String)| LeasedMessage {
+        predecessor: behind.get(&message.id).copied().flatten(),
         message,
         payload,
     };
     let messages = leased.into_iter().map(with_predecessor).collect();
-    Ok(Taken { messages, has_more, is_full: false, up_to })
+    Ok(LeasedBatch { messages, has_more, is_full: false, up_to })
 }
 
 #[derive(QueryableByName)]
@@ -183,8 +177,8 @@ fn predecessors(
     if ids.is_empty() {
         return Ok(HashMap::new());
     }
-    tx.database().prefer_indexes()?;
-    let sql = tx.database().predecessors_sql(ids, !stops_at_dead);
+    tx.backend().prefer_indexes()?;
+    let sql = tx.backend().predecessors_sql(ids, !stops_at_dead);
     let found: Vec<Predecessor> = diesel::sql_query(sql).load(tx)?;
     Ok(found.into_iter().map(|row| (row.id, row.behind)).collect())
 }

@@ -5,12 +5,15 @@ mod browse;
 mod lease;
 mod settle;
 
-pub use actions::{discard_outgoing, send_again};
+pub use actions::{discard_outgoing, retry_outgoing};
 pub use browse::{
-    OutboxFilter, OutboxMessage, count_outgoing, list_outgoing, outgoing, outgoing_by_key,
+    OutboxFilter, OutboxMessage, count_outgoing, find_outgoing, list_outgoing, outgoing_by_key,
     unknown_targets,
 };
 pub use lease::{
-    Lease, Take, Taken, TakenMessage, bring_back_outgoing, due_targets, take_outgoing,
+    Lease, LeaseRequest, LeasedBatch, LeasedMessage, due_targets, lease_outgoing,
+    reset_far_future_outgoing,
 };
-pub use settle::{Follower, MAX_SETTLED, Unsent, put_off, release_followers, settle_outgoing};
+pub use settle::{
+    Follower, MAX_SETTLED, Unsent, postpone_followers, release_followers, settle_outgoing,
+};

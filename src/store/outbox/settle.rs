@@ -23,8 +23,7 @@ pub struct Unsent {
     /// The error message; `None` if no attempt was made.
     pub detail: Option<String>,
     /// The delay before the next attempt. `None` makes the message a dead letter.
-    // RENAME pause delay
-    pub pause: Option<TimeDelta>,
+    pub delay: Option<TimeDelta>,
 }
 
 /// A message that waits for an earlier one with the same ordering key.
@@ -33,10 +32,8 @@ pub struct Follower {
     pub key: Hash,
     pub lease: Lease,
     /// The delay before the message is checked again, unless it is released earlier.
-    // RENAME pause delay
-    pub pause: TimeDelta,
-    // RENAME behind predecessor
-    pub behind: i64,
+    pub delay: TimeDelta,
+    pub predecessor: i64,
     /// Whether to keep waiting if the predecessor is a dead letter.
     pub stops_at_dead: bool,
 }
@@ -51,13 +48,13 @@ pub fn settle_outgoing(tx: &mut DbConnection, sent: &[Hash], unsent: &[Unsent]) 
     if unsent.is_empty() {
         return Ok(());
     }
-    let now = tx.database().now()?;
+    let now = tx.backend().now()?;
     let is_ours = |lease: Lease| {
         let (from, to) = lease.next_try(now);
         o::next_try.between(from, to)
     };
     let mut untried: BTreeMap<_, Vec<&[u8]>> = BTreeMap::new();
-    for Unsent { key, lease, detail, pause } in unsent {
+    for Unsent { key, lease, detail, delay: pause } in unsent {
         let Some(detail) = detail else {
             untried.entry((*lease, *pause)).or_default().push(key.as_slice());
             continue;
@@ -83,24 +80,23 @@ pub fn settle_outgoing(tx: &mut DbConnection, sent: &[Hash], unsent: &[Unsent]) 
 /// Postpones messages until their predecessors are sent or discarded. Locks the predecessors so
 /// that no wakeup is lost: a concurrent sender either runs later and releases the followers, or has
 /// already finished, in which case they become due now.
-// RENAME put_off postpone_followers
-pub fn put_off(tx: &mut DbConnection, followers: &[Follower]) -> QueryResult<()> {
-    let ids: Vec<i64> = followers.iter().map(|follower| follower.behind).collect();
+pub fn postpone_followers(tx: &mut DbConnection, followers: &[Follower]) -> QueryResult<()> {
+    let ids: Vec<i64> = followers.iter().map(|follower| follower.predecessor).collect();
     let before = || o::table.filter(o::id.eq_any(&ids));
     diesel::update(before()).set(o::tries.eq(o::tries)).execute(tx)?;
     let remaining: Vec<(i64, Option<NaiveDateTime>)> =
         before().select((o::id, o::next_try)).load(tx)?;
     let remaining: HashMap<i64, Option<NaiveDateTime>> = remaining.into_iter().collect();
-    let waits = |follower: &Follower| match remaining.get(&follower.behind) {
+    let waits = |follower: &Follower| match remaining.get(&follower.predecessor) {
         Some(next_try) => next_try.is_some() || follower.stops_at_dead,
         None => false,
     };
     let mut groups: BTreeMap<_, Vec<&[u8]>> = BTreeMap::new();
     for follower in followers {
-        let pause = if waits(follower) { follower.pause } else { TimeDelta::zero() };
+        let pause = if waits(follower) { follower.delay } else { TimeDelta::zero() };
         groups.entry((follower.lease, pause)).or_default().push(follower.key.as_slice());
     }
-    let now = tx.database().now()?;
+    let now = tx.backend().now()?;
     for ((lease, pause), keys) in groups {
         let (from, to) = lease.next_try(now);
         let messages = o::table.filter(o::message_key.eq_any(keys));
@@ -124,7 +120,7 @@ pub fn release_followers<'a>(
         by_target.entry(target).or_default().push(key);
     }
     for (target, mut keys) in by_target {
-        let now = tx.database().now()?;
+        let now = tx.backend().now()?;
         loop {
             let waiting: Vec<(i64, Option<String>)> = o::table
                 .filter(o::consumer.eq(consumer))

@@ -34,20 +34,17 @@ impl EventKey {
 
     /// The key that a reapply claims. The same `reason` gives the same key, so repeating the
     /// command has no effect. Event ids cannot contain NUL, so no real event has this key.
-    // RENAME again for_reapply
-    pub fn again(consumer: &str, event_id: &str, reason: &str) -> Self {
+    pub fn for_reapply(consumer: &str, event_id: &str, reason: &str) -> Self {
         Self::new(consumer, &format!("{event_id}\0{reason}"))
     }
 
     /// Converts an event digest to its stored form.
-    // RENAME seal mask_digest
-    pub fn seal(&self, digest: &[u8; 32]) -> Hash {
+    pub fn mask_digest(&self, digest: &[u8; 32]) -> Hash {
         std::array::from_fn(|index| digest[index] ^ self.mask[index])
     }
 
     /// Recovers the first half of the digest from its stored form.
-    // RENAME open unmask_digest
-    pub fn open(&self, masked: Hash) -> Hash {
+    pub fn unmask_digest(&self, masked: Hash) -> Hash {
         std::array::from_fn(|index| masked[index] ^ self.mask[index])
     }
 }
@@ -85,8 +82,7 @@ pub struct KnownClaim {
     /// The time that retention is based on.
     pub event_time: Option<NaiveDateTime>,
     /// The claim's transaction was committed prematurely, so the event may not have taken effect.
-    // RENAME is_unclear is_in_doubt
-    pub is_unclear: bool,
+    pub is_in_doubt: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -143,8 +139,12 @@ mod tests {
     fn a_masked_digest_round_trips_and_depends_on_the_event_id() {
         let digest: [u8; 32] = std::array::from_fn(|index| index as u8);
         let (one, other) = (EventKey::new("c", "a"), EventKey::new("c", "b"));
-        assert_eq!(one.open(one.seal(&digest)), digest[..HASH_BYTES]);
-        assert_ne!(one.seal(&digest), other.seal(&digest), "ids never look like copies");
+        assert_eq!(one.unmask_digest(one.mask_digest(&digest)), digest[..HASH_BYTES]);
+        assert_ne!(
+            one.mask_digest(&digest),
+            other.mask_digest(&digest),
+            "ids never look like copies"
+        );
     }
 
     #[test]

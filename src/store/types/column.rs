@@ -59,7 +59,7 @@ pub enum ColumnType {
     JsonDocument,
     Time(TimeType),
     /// A PostgreSQL array with this element type.
-    Array(Box<Target>),
+    Array(Box<ParameterTarget>),
 }
 
 impl ColumnType {
@@ -76,8 +76,7 @@ impl ColumnType {
 
 /// What a statement needs for one occurrence of a parameter.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-// RENAME Target ParameterTarget
-pub struct Target {
+pub struct ParameterTarget {
     pub column_type: ColumnType,
     /// The database's name for the type; empty if unknown. PostgreSQL binds the value as this type.
     pub sql_type: String,
@@ -89,7 +88,7 @@ pub struct Target {
     pub allows_zero_date: bool,
 }
 
-impl Target {
+impl ParameterTarget {
     pub fn new(column_type: ColumnType, sql_type: &str) -> Self {
         Self { column_type, sql_type: sql_type.to_owned(), ..Self::default() }
     }

@@ -8,8 +8,7 @@ const MIN_IDLE_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The settings and bookkeeping that a backend needs to begin and commit a transaction.
 #[derive(Debug, Default)]
-// RENAME Frame TxContext
-pub struct Frame {
+pub struct TxContext {
     /// Ignored by SQLite.
     pub statement_timeout: Duration,
     /// The events that the transaction will try to claim.
@@ -17,18 +16,16 @@ pub struct Frame {
     /// Unique among concurrent transactions.
     pub number: i64,
     /// A performance hint that some of the events are probably claimed already.
-    // RENAME expects_known expects_duplicates
-    pub expects_known: bool,
+    pub expects_duplicates: bool,
     /// The new claims that have an event time. Must be set before the commit.
     pub dated: Vec<DatedClaim>,
     /// On SQLite, a read-only transaction does not wait for the write lock.
-    // RENAME only_reads read_only
-    pub only_reads: bool,
+    pub read_only: bool,
     /// A query that must return a row at commit time, or the commit fails.
     pub condition: Option<String>,
 }
 
-impl Frame {
+impl TxContext {
     /// The context of a transaction that claims no events.
     pub fn new(statement_timeout: Duration) -> Self {
         Self { statement_timeout, ..Self::default() }

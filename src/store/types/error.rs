@@ -6,22 +6,17 @@ use diesel::result::{DatabaseErrorKind, Error};
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ErrorClass {
     /// Retrying cannot help: an invalid value, or a CHECK or NOT NULL violation.
-    // RENAME Never Permanent
-    Never,
+    Permanent,
     /// A retry may succeed: a timeout, or a row or table that does not exist yet.
-    // RENAME Later Transient
-    Later,
+    Transient,
     /// A deadlock or lock timeout.
     Contended,
     /// The transaction ended prematurely, and its changes may have been committed.
-    // RENAME Ended InDoubt
-    Ended,
+    InDoubt,
     /// The connection was lost. The database may still be reachable on another one.
-    // RENAME Lost ConnectionLost
-    Lost,
+    ConnectionLost,
     /// The database cannot apply any event.
-    // RENAME Down Unavailable
-    Down,
+    Unavailable,
 }
 
 /// Why hapax could not commit a transaction although no statement reported an error.
@@ -32,15 +27,13 @@ pub enum NotCommitted {
         "the transaction ended before hapax could commit it: the applier ignored a database \
          error, or ran a statement that commits or rolls back"
     )]
-    // RENAME EndedWithin EndedByApplier
-    EndedWithin,
+    EndedByApplier,
     /// An applier ignored an error that left the transaction in the aborted state.
     #[error(
         "the applier ignored a database error, so nothing was committed; return every database \
          error from the applier"
     )]
-    // RENAME Swallowed ErrorIgnored
-    Swallowed,
+    ErrorIgnored,
     #[error(
         "the applier left a nested transaction open; use diesel's `transaction` method, which \
          always closes it"
@@ -48,12 +41,10 @@ pub enum NotCommitted {
     NestedLeftOpen,
     /// The event type's horizon or event time source changed concurrently.
     #[error("the event type's retention policy changed during the transaction")]
-    // RENAME RulesChanged RetentionChanged
-    RulesChanged,
+    RetentionChanged,
     /// The SQLite file is no longer the one that the connection opened.
     #[error("the database file was replaced or removed while it was in use")]
-    // RENAME Moved FileReplaced
-    Moved,
+    FileReplaced,
 }
 
 impl NotCommitted {
@@ -61,8 +52,7 @@ impl NotCommitted {
         Error::QueryBuilderError(Box::new(self))
     }
 
-    // RENAME is_in matches
-    pub fn is_in(self, error: &Error) -> bool {
+    pub fn matches(self, error: &Error) -> bool {
         Self::in_error(error) == Some(self)
     }
 
@@ -75,9 +65,11 @@ impl NotCommitted {
 
     fn class(self) -> ErrorClass {
         match self {
-            Self::EndedWithin => ErrorClass::Ended,
-            Self::Swallowed | Self::NestedLeftOpen | Self::RulesChanged => ErrorClass::Later,
-            Self::Moved => ErrorClass::Lost,
+            Self::EndedByApplier => ErrorClass::InDoubt,
+            Self::ErrorIgnored | Self::NestedLeftOpen | Self::RetentionChanged => {
+                ErrorClass::Transient
+            }
+            Self::FileReplaced => ErrorClass::ConnectionLost,
         }
     }
 }
@@ -96,11 +88,11 @@ pub fn classify_common(error: &Error) -> Option<ErrorClass> {
         Error::BrokenTransactionManager
         | Error::RollbackErrorOnCommit { .. }
         | Error::AlreadyInTransaction
-        | Error::NotInTransaction => Some(ErrorClass::Lost),
+        | Error::NotInTransaction => Some(ErrorClass::ConnectionLost),
         Error::InvalidCString(_) | Error::SerializationError(_) | Error::NotFound => {
-            Some(ErrorClass::Never)
+            Some(ErrorClass::Permanent)
         }
-        _ => Some(ErrorClass::Later),
+        _ => Some(ErrorClass::Transient),
     }
 }
 

@@ -12,8 +12,8 @@ pub use claim::{
     Claim, ClaimResults, DatedClaim, EventKey, HASH_BYTES, Hash, KnownClaim, NewClaim, NewPayload,
     StoredClaim, event_type_number,
 };
-pub use column::{ColumnType, Repertoire, Target, TimeType};
-pub use context::Frame;
+pub use column::{ColumnType, ParameterTarget, Repertoire, TimeType};
+pub use context::TxContext;
 pub use error::{Abort, Aborted, DatabaseError, ErrorClass, NotCommitted, classify_common};
 pub use held::NewHeldMessage;
 pub use outbox::{Emission, NewOutboxMessage};

@@ -16,8 +16,7 @@ pub struct Emission {
     pub event_type: String,
     /// The index among the applier's `[[applier.emit]]` entries for this target. Part of the
     /// message key.
-    // RENAME place emit_index
-    pub place: u16,
+    pub emit_index: u16,
     /// Messages with the same ordering key are sent sequentially.
     pub ordering_key: Option<String>,
     /// JSON text.

@@ -177,7 +177,7 @@ fn each_alert_fires_during_its_failure_and_clears_afterwards() {
         let mut collected = Samples::default();
         for number in 0..FAILURE_SCRAPES {
             if number + 5 < RESTART_SCRAPES && number % 6 == 0 {
-                running.board().disturb("router", InjectedFault::Panic);
+                running.board().inject_fault("router", InjectedFault::Panic);
             }
             if number == RESTART_SCRAPES {
                 let missing = |n| {

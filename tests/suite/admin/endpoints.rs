@@ -92,7 +92,7 @@ fn readiness_names_the_failing_component_and_the_reason() {
         let config = parse_config(&config_text(&database, &emulator.endpoint(), &more));
         let running = TestService::new(config).start().await.unwrap();
         until_response(&running, "/readyz", |status, _| status == 200).await;
-        running.board().disturb("router", InjectedFault::Panic);
+        running.board().inject_fault("router", InjectedFault::Panic);
         // The restart is too quick to observe reliably through /readyz.
         until_response(&running, "/status", |_, text| text.contains("panicked: injected fault"))
             .await;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use diesel::{RunQueryDsl, sql_query};
-use hapax::event::{Envelope, Event as Received};
+use hapax::event::{DecodedEvent as Received, Envelope};
 use hapax::executor::{BatchExecutor, Candidate, Verdict, apply_batch};
 use hapax::store::migrate;
 use hapax::{Applier, Error, Event, Tx};

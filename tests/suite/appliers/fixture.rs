@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use hapax::event::{Envelope, Event as Received};
+use hapax::event::{DecodedEvent as Received, Envelope};
 use hapax::executor::{BatchExecutor, Candidate, Verdict, apply_batch};
 use hapax::store::migrate;
 

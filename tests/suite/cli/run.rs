@@ -28,7 +28,7 @@ fn a_configuration_error_names_the_file_and_key() {
         ),
         (
             good.replace("consumer =", "consumr ="),
-            "consumr: unknown key; valid keys are consumer, ",
+            "consumr: unknown key, expected one of consumer, ",
         ),
         (good.replace("secret_key", "#"), "credentials: set one of: secret_id and secret_key"),
         (config_text(&database, "http://127.0.0.1:1", ""), "there is no applier"),

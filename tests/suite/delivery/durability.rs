@@ -1,7 +1,7 @@
 //! No event is lost to a misleading error, a failover or a restored database.
 
 use hapax::Tx;
-use hapax::store::{lock, release};
+use hapax::store::{delete_held, lock_held};
 
 use super::fixture::{Fixture, with_one_held};
 use crate::common;
@@ -42,8 +42,8 @@ async fn a_reused_row_id_does_not_release_another_message(kind: Kind) {
     let store = fixture.database.store();
     fixture.database.execute("UPDATE held_message SET message_id = 'another'");
     let release = |tx: &mut Tx| {
-        let locked = lock(tx, &[&found])?;
-        release(tx, "points-service", &[&found], &locked)
+        let locked = lock_held(tx, &[&found])?;
+        delete_held(tx, "points-service", &[&found], &locked)
     };
     store.transact_here(release).unwrap();
     assert_eq!(fixture.database.held().len(), 1);

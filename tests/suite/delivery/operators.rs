@@ -5,7 +5,9 @@ use std::process::Stdio;
 use std::sync::Barrier;
 
 use hapax::Tx;
-use hapax::store::{HeldMessage, HoldReason, Renewal, find_held, renew, schedule_some};
+use hapax::store::{
+    HeldMessage, HeldUpdate, HoldReason, find_held, schedule_cause_retries, update_held,
+};
 
 use super::fixture::{Fixture, with_one_held};
 use crate::common::{
@@ -39,7 +41,7 @@ async fn a_pending_correction_blocks_the_original_payload(kind: Kind) {
     assert!(code == 1 && output.contains("still held (in_hand)"), "{output}");
     fixture.database.execute("INSERT INTO account VALUES (99, 0)");
     let cause = fixture.database.number("SELECT min(cause) FROM held_message");
-    let all = |tx: &mut Tx| schedule_some(tx, "points-service", cause, (0, 99), 9);
+    let all = |tx: &mut Tx| schedule_cause_retries(tx, "points-service", cause, (0, 99), 9);
     fixture.database.store().transact_here(all).unwrap();
     fixture.deliver(&[points("evt-2", 1, 1)]).await;
     assert_eq!(
@@ -91,7 +93,7 @@ async fn a_concurrent_retry_does_not_cancel_a_pending_correction(kind: Kind) {
     fixture.database.execute("UPDATE held_message SET next_try = NULL, reason = 'in_hand'");
     let read_later = HeldMessage { next_try: None, ..leased.clone() };
     for message in [&leased, &read_later] {
-        let renewal = Renewal {
+        let renewal = HeldUpdate {
             message,
             event: Some(("evt-1", "points.awarded")),
             reason: HoldReason::Failing,
@@ -102,7 +104,7 @@ async fn a_concurrent_retry_does_not_cancel_a_pending_correction(kind: Kind) {
             in_doubt_since: None,
         };
         store
-            .transact_here(|tx| renew(tx, "points-service", std::slice::from_ref(&renewal)))
+            .transact_here(|tx| update_held(tx, "points-service", std::slice::from_ref(&renewal)))
             .unwrap();
     }
     let left =
@@ -110,7 +112,7 @@ async fn a_concurrent_retry_does_not_cancel_a_pending_correction(kind: Kind) {
     assert_eq!(left(), 1);
     let (code, output) = fixture.run(&["held", "retry", "--all"]);
     assert!(code == 1 && output.contains("skipped because a correction is pending"), "{output}");
-    let all = |tx: &mut Tx| schedule_some(tx, "points-service", leased.cause, (0, 9), 9);
+    let all = |tx: &mut Tx| schedule_cause_retries(tx, "points-service", leased.cause, (0, 9), 9);
     store.transact_here(all).unwrap();
     assert_eq!(left(), 1);
 }
@@ -129,10 +131,10 @@ async fn concurrent_messages_with_a_new_cause_are_all_counted(kind: Kind) {
             scope.spawn(move || {
                 let find = |tx: &mut Tx| find_held(tx, "points-service", id);
                 let message = store.read_here(find).unwrap().unwrap();
-                let renewal = Renewal::of(&message, HoldReason::InHand);
+                let renewal = HeldUpdate::dead_letter(&message, HoldReason::InHand);
                 begin.wait();
                 let renew =
-                    |tx: &mut Tx| renew(tx, "points-service", std::slice::from_ref(&renewal));
+                    |tx: &mut Tx| update_held(tx, "points-service", std::slice::from_ref(&renewal));
                 store.transact_here(renew).unwrap();
             });
         }

@@ -40,7 +40,7 @@ fn faults() -> Vec<Fault> {
         Fault::Gateway(503),
         Fault::Html,
         Fault::Huge(100 << 20),
-        Fault::LoseAnswer,
+        Fault::LoseResponse,
         Fault::Truncate,
         Fault::Drip(Duration::from_millis(1)),
     ]
@@ -134,7 +134,7 @@ fn failing_deletes_are_a_health_issue() {
 fn an_invalid_receipt_handle_is_reported_once() {
     block_on(async {
         let fixture = Fixture::new(30);
-        fixture.emulator.inject("BatchDeleteMessage", &Fault::LoseAnswer, 1);
+        fixture.emulator.inject("BatchDeleteMessage", &Fault::LoseResponse, 1);
         let running = fixture.start().await;
         send_all(&fixture.client, "orders", &[points("evt", 1, 5)]).await;
         eventually("retries stop", || fixture.recorder.count("not deleted") == 1).await;

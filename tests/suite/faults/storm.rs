@@ -211,10 +211,11 @@ impl Faults {
             }
             60..85 => {
                 let action = ["BatchReceiveMessage", "BatchDeleteMessage"].choose(random).unwrap();
-                let fault = [Fault::Gateway(503), Fault::LoseAnswer, Fault::Truncate, Fault::Html]
-                    .choose(random)
-                    .unwrap()
-                    .clone();
+                let fault =
+                    [Fault::Gateway(503), Fault::LoseResponse, Fault::Truncate, Fault::Html]
+                        .choose(random)
+                        .unwrap()
+                        .clone();
                 emulator.inject(action, &fault, 1);
                 self.network_faults += 1;
             }

@@ -65,7 +65,7 @@ fn every_actor_survives(fault: InjectedFault, exit_reason: &str) {
         let mut sent = 0;
         for actor in ACTORS {
             let before = total_restarts(&fixture.supervisor);
-            fixture.supervisor.disturb(actor, fault);
+            fixture.supervisor.inject_fault(actor, fault);
             eventually(&format!("the fault in {actor} causes a restart"), || {
                 total_restarts(&fixture.supervisor) > before
             })
@@ -127,7 +127,7 @@ fn in_flight_events_survive_actor_restarts() {
         let mut sent = 0;
         for actor in ACTORS.iter().cycle().take(2 * ACTORS.len()) {
             let before = restarts(&fixture.supervisor, actor).0;
-            fixture.supervisor.disturb(actor, InjectedFault::Panic);
+            fixture.supervisor.inject_fault(actor, InjectedFault::Panic);
             let start = Instant::now();
             while restarts(&fixture.supervisor, actor).0 == before {
                 assert!(start.elapsed() < DEADLINE, "{actor} is not restarted");
@@ -179,7 +179,7 @@ fn received_messages_survive_actor_restarts_after_the_queue_drops_them() {
         });
         for actor in ACTORS {
             let before = total_restarts(&fixture.supervisor);
-            fixture.supervisor.disturb(actor, InjectedFault::Panic);
+            fixture.supervisor.inject_fault(actor, InjectedFault::Panic);
             eventually("the actors are restarted", || total_restarts(&fixture.supervisor) > before)
                 .await;
         }
@@ -269,7 +269,7 @@ fn the_supervisor_stops_at_the_restart_limit() {
         // With a shorter timeout, a busy machine could cause an extra restart.
         let fixture = start(2, Duration::from_secs(10)).await;
         for round in 1..=3 {
-            fixture.supervisor.disturb("router", InjectedFault::Panic);
+            fixture.supervisor.inject_fault("router", InjectedFault::Panic);
             eventually("the router is restarted", || {
                 let (restarts, _) = restarts(&fixture.supervisor, "router");
                 let all_run =
@@ -278,7 +278,8 @@ fn the_supervisor_stops_at_the_restart_limit() {
             })
             .await;
         }
-        let given_up = tokio::time::timeout(Duration::from_secs(10), fixture.supervisor.given_up());
+        let given_up =
+            tokio::time::timeout(Duration::from_secs(10), fixture.supervisor.escalated());
         let reason = given_up.await.unwrap();
         assert!(
             reason.starts_with(

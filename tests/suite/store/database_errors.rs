@@ -12,11 +12,11 @@ use diesel::result::Error;
 use diesel::{RunQueryDsl, sql_query};
 use hapax::Tx;
 use hapax::store::{
-    DatabaseError, ErrorClass, EventKey, Frame, Store, TransactionError, concerns,
-    connection_limit, migrate,
+    DatabaseError, ErrorClass, EventKey, Store, TransactionError, TxContext, connection_limit,
+    migrate, server_warnings,
 };
 
-use ErrorClass::{Contended, Down, Later, Lost, Never};
+use ErrorClass::{ConnectionLost, Contended, Permanent, Transient, Unavailable};
 
 crate::on_each_database!(
     a_deadlock_is_contention,
@@ -97,7 +97,7 @@ async fn a_lock_timeout_is_retryable(kind: Kind) {
             }
             run(tx, FIRST)
         });
-        assert_class(waited, if kind == Kind::Sqlite { Later } else { Contended });
+        assert_class(waited, if kind == Kind::Sqlite { Transient } else { Contended });
         Ok(())
     })
     .unwrap();
@@ -174,7 +174,7 @@ async fn a_cancelled_statement_is_transient(kind: Kind) {
     std::thread::scope(|scope| {
         let cancelled = scope.spawn(|| transaction(&store, |tx| run(tx, slow(kind))));
         interrupt(&database, how);
-        assert_class(cancelled.join().unwrap(), Later);
+        assert_class(cancelled.join().unwrap(), Transient);
     });
 }
 
@@ -184,10 +184,10 @@ async fn a_statement_timeout_is_transient(kind: Kind) {
         return;
     }
     let database = Database::new(kind);
-    let frame = Frame::new(Duration::from_millis(50));
+    let frame = TxContext::new(Duration::from_millis(50));
     let result = database.store().transact_with(frame, |tx, _| run(tx, slow(kind)));
     let Err(TransactionError::Database(error)) = result else { panic!("{result:?}") };
-    assert_eq!(error.class, Later, "{error}");
+    assert_eq!(error.class, Transient, "{error}");
 }
 
 async fn a_killed_connection_is_replaced(kind: Kind) {
@@ -206,7 +206,7 @@ async fn a_killed_connection_is_replaced(kind: Kind) {
             })
         });
         interrupt(&database, how);
-        assert_class(killed.join().unwrap(), Lost);
+        assert_class(killed.join().unwrap(), ConnectionLost);
     });
     transaction(&store, |tx| run(tx, FIRST)).unwrap();
     assert_eq!(database.balance(1), 1);
@@ -237,7 +237,7 @@ async fn a_full_disk_makes_the_database_unavailable(kind: Kind) {
             "INSERT INTO t SELECT 'x' FROM information_schema.collations"
         }
     };
-    assert_class(transaction(&store, |tx| run(tx, fill)), Down);
+    assert_class(transaction(&store, |tx| run(tx, fill)), Unavailable);
 }
 
 /// Every connection would fail in the same way, so reconnecting would loop forever.
@@ -250,11 +250,11 @@ fn a_transaction_that_cannot_begin_is_refused_on_mysql() {
     );
     let store = store_with(&database.url, 1);
     let fill = "INSERT INTO processed_event_open SELECT 1, 'x' FROM information_schema.collations";
-    assert_class(transaction(&store, |tx| run(tx, fill)), Down);
+    assert_class(transaction(&store, |tx| run(tx, fill)), Unavailable);
     let (sender, receiver) = std::sync::mpsc::channel();
     let url = database.url.clone();
     std::thread::spawn(move || {
-        let mut frame = Frame::new(Duration::from_secs(1));
+        let mut frame = TxContext::new(Duration::from_secs(1));
         frame.claims.push(EventKey::new("consumer", "evt-1"));
         let begun = store_with(&url, 1).transact_with(frame, |_, _| Ok(()));
         sender.send(begun).unwrap();
@@ -290,7 +290,7 @@ async fn a_missing_table_or_column_is_transient(kind: Kind) {
     let database = Database::new(kind).with_accounts(1);
     let store = database.store();
     for sql in ["INSERT INTO nowhere VALUES (1)", "UPDATE account SET missing = 1"] {
-        assert_class(transaction(&store, |tx| run(tx, sql)), Later);
+        assert_class(transaction(&store, |tx| run(tx, sql)), Transient);
     }
 }
 
@@ -303,7 +303,7 @@ async fn a_missing_privilege_is_transient(kind: Kind) {
     }
     let user = RestrictedUser::new(&database, 4);
     let store = store_at(&user.url);
-    assert_class(transaction(&store, |tx| run(tx, FIRST)), Later);
+    assert_class(transaction(&store, |tx| run(tx, FIRST)), Transient);
     drop(store);
 }
 
@@ -318,13 +318,13 @@ async fn constraint_violations_are_classified_by_kind(kind: Kind) {
     if database.is_mysql_5_7() {
         checked.expect("MySQL 5.7 ignores CHECK constraints");
     } else {
-        assert_class(checked, Never);
+        assert_class(checked, Permanent);
     }
     for (sql, class) in [
-        ("INSERT INTO account VALUES (2, NULL)", Never),
+        ("INSERT INTO account VALUES (2, NULL)", Permanent),
         // The conflicting row may be deleted later, and the parent row may be inserted.
-        ("INSERT INTO account VALUES (1, 0)", Later),
-        ("INSERT INTO child VALUES (9)", Later),
+        ("INSERT INTO account VALUES (1, 0)", Transient),
+        ("INSERT INTO child VALUES (9)", Transient),
     ] {
         assert_class(transaction(&store, |tx| run(tx, sql)), class);
     }
@@ -333,7 +333,7 @@ async fn constraint_violations_are_classified_by_kind(kind: Kind) {
 #[test]
 fn unsafe_postgres_settings_cause_warnings() {
     let database = Database::new(Kind::Postgres);
-    let found = |store: &Store| store.transact_here(concerns).unwrap();
+    let found = |store: &Store| store.transact_here(server_warnings).unwrap();
     assert_eq!(found(&database.store()), Vec::<String>::new());
     let name = database.url.rsplit_once('/').unwrap().1;
     database.execute(&format!("ALTER DATABASE {name} SET synchronous_commit = off"));
@@ -343,7 +343,7 @@ fn unsafe_postgres_settings_cause_warnings() {
 
 #[test]
 fn unsafe_mysql_settings_cause_warnings() {
-    let found = |store: &Store| store.transact_here(concerns).unwrap();
+    let found = |store: &Store| store.transact_here(server_warnings).unwrap();
     let database = Database::new(Kind::Mysql).with_accounts(1);
     assert_eq!(found(&database.store()), Vec::<String>::new());
     database.execute("CREATE TABLE log (n INT) ENGINE = MyISAM");
@@ -374,7 +374,7 @@ fn only_harmful_mysql_server_options_cause_warnings() {
     let server = PrivateServer::start_with(Kind::Mysql, |_| SETTINGS.map(str::to_owned).into());
     let database = Database::on(&server);
     database.batch("SET SESSION binlog_format = ROW; CREATE TABLE word (text LONGTEXT)");
-    let mut reported = database.store().transact_here(concerns).unwrap();
+    let mut reported = database.store().transact_here(server_warnings).unwrap();
     // Ignore warnings about the system tables, which are in this database.
     reported.retain(|warning| !warning.starts_with("the table "));
     assert!(reported[0].starts_with("sync_binlog is 0"), "{reported:?}");
@@ -441,6 +441,6 @@ fn read_only_mysql_is_refused_and_strict_mode_is_enforced() {
         database.batch(&format!("SET GLOBAL sql_mode = '{mode}'"));
         let fresh = store_at(&database.url);
         let too_long = |tx: &mut _| run(tx, r#"INSERT INTO word VALUES ("it\'s")"#);
-        assert_class(transaction(&fresh, too_long), Never);
+        assert_class(transaction(&fresh, too_long), Permanent);
     }
 }

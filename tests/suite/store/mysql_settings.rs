@@ -5,7 +5,7 @@ use std::process::Command;
 use diesel::RunQueryDsl;
 use diesel::sql_types::Text;
 use hapax::store::{
-    ErrorClass, EventKey, NewHeldMessage, TransactionError, keep_payloads, migrate, park,
+    ErrorClass, EventKey, NewHeldMessage, TransactionError, hold_messages, migrate, store_payloads,
 };
 
 use crate::common::{
@@ -93,7 +93,7 @@ fn large_messages_work_with_4_mib_packets() {
     };
 
     let payload = |number: u8| (EventKey::new("other", &number.to_string()), text.as_str());
-    store.transact_here(|tx| keep_payloads(tx, (0..5).map(payload))).unwrap();
+    store.transact_here(|tx| store_payloads(tx, (0..5).map(payload))).unwrap();
     assert_eq!(copies_in("processed_event_payload", "payload"), 5);
 
     let now = chrono::Utc::now().naive_utc();
@@ -117,7 +117,7 @@ fn large_messages_work_with_4_mib_packets() {
         copies: 1,
         cause: 0,
     };
-    store.transact_here(|tx| park(tx, "other", (0..5).map(held).collect())).unwrap();
+    store.transact_here(|tx| hold_messages(tx, "other", (0..5).map(held).collect())).unwrap();
     assert_eq!(copies_in("held_message", "body"), 5);
 
     database.batch("CREATE TABLE document (content LONGTEXT)");
@@ -152,7 +152,7 @@ fn invalid_values_are_not_retried() {
     ] {
         match store.transact_here(|tx| diesel::sql_query(sql).bind::<Text, _>(value).execute(tx)) {
             Err(TransactionError::Database(error)) => {
-                assert_eq!(error.class, ErrorClass::Never, "{sql}: {error}");
+                assert_eq!(error.class, ErrorClass::Permanent, "{sql}: {error}");
             }
             other => panic!("{sql}: {other:?}"),
         }

@@ -8,11 +8,12 @@ use diesel::result::Error;
 use diesel::sql_types::BigInt;
 use hapax::Tx;
 use hapax::store::{
-    Abort, Aborted, Claim, DatedClaim, Decision, ErrorClass, EventKey, Frame, HeldFilter,
-    HoldReason, KnownClaim, Lease, NewClaim, NewHeldMessage, NotCommitted, Operator,
-    SUSPECT_DELIVERIES, Store, Take, TakenMessage, TransactionError, Unsent, bring_back_held,
-    claim, decide, delete_claims, event_type_number, find_held, forgetting_rules, list_held, look,
-    migrate, park, settle_outgoing, take, take_outgoing,
+    Abort, Aborted, Claim, DatedClaim, Decision, ErrorClass, EventKey, HeldFilter, HoldReason,
+    KnownClaim, Lease, LeaseRequest, LeasedMessage, NewClaim, NewHeldMessage, NotCommitted,
+    Operator, SUSPECT_DELIVERIES, Store, TransactionError, TxContext, Unsent, claim, delete_claims,
+    ensure_retention_policy, event_type_number, find_held, hold_messages, lease_due_held,
+    lease_outgoing, list_held, migrate, reset_far_future_held, resolve_held, scan_held,
+    settle_outgoing,
 };
 
 crate::on_each_database!(
@@ -41,7 +42,7 @@ fn new_claim<'a>(consumer: &str, event_id: &str) -> NewClaim<'a> {
     let key = EventKey::new(consumer, event_id);
     NewClaim {
         key,
-        digest: key.seal(&DIGEST),
+        digest: key.mask_digest(&DIGEST),
         event_type: 1,
         message_id: "Msg-1",
         occurred_at: None,
@@ -51,8 +52,8 @@ fn new_claim<'a>(consumer: &str, event_id: &str) -> NewClaim<'a> {
 }
 
 fn known(consumer: &str, event_id: &str) -> Claim {
-    let digest = EventKey::new(consumer, event_id).seal(&DIGEST);
-    Claim::Known(KnownClaim { digest, event_time: None, is_unclear: false })
+    let digest = EventKey::new(consumer, event_id).mask_digest(&DIGEST);
+    Claim::Known(KnownClaim { digest, event_time: None, is_in_doubt: false })
 }
 
 fn migrated(kind: Kind) -> (Database, Store) {
@@ -74,7 +75,7 @@ fn claim_with_hint(
 ) -> Result<Vec<Claim>, TransactionError> {
     let claims: Vec<NewClaim<'_>> = ids.iter().map(|id| new_claim(consumer, id)).collect();
     let mut frame = store.frame();
-    frame.expects_known = expects_known;
+    frame.expects_duplicates = expects_known;
     store.transact_here(|tx| claim(tx, &claims, &frame))
 }
 
@@ -112,7 +113,7 @@ async fn batches_of_any_size_get_one_result_per_claim(kind: Kind) {
 async fn a_rolled_back_claim_is_fresh_again(kind: Kind) {
     let (database, store) = migrated(kind);
     let failed = store.transact_here(|tx| {
-        claim(tx, &[new_claim("c", "a")], &Frame::default())?;
+        claim(tx, &[new_claim("c", "a")], &TxContext::default())?;
         Err::<(), _>(Error::RollbackTransaction)
     });
     assert!(failed.is_err());
@@ -130,7 +131,8 @@ async fn a_claim_that_races_with_a_purge_is_not_committed(kind: Kind) {
     let event_type = event_type_number("c", "t");
     let event_time = at("11-01");
     let old = NewClaim { event_type, event_time: Some(event_time), ..new_claim("c", "old") };
-    let rules = store.transact_here(|tx| forgetting_rules(tx, "c", "t", Some("occurred_at")));
+    let rules =
+        store.transact_here(|tx| ensure_retention_policy(tx, "c", "t", Some("occurred_at")));
     let rules = rules.unwrap();
     let apply_old = |before: &dyn Fn()| {
         store.transact_framed(store.frame(), |tx, frame| {
@@ -151,21 +153,21 @@ async fn a_claim_that_races_with_a_purge_is_not_committed(kind: Kind) {
     let Err(Aborted::Database(error)) = apply_old(&run_purge).unwrap() else {
         panic!("a purged event was claimed again")
     };
-    assert!(NotCommitted::RulesChanged.is_in(&error.error), "{error}");
-    assert_eq!((error.class, database.processed()), (ErrorClass::Later, 0));
+    assert!(NotCommitted::RetentionChanged.matches(&error.error), "{error}");
+    assert_eq!((error.class, database.processed()), (ErrorClass::Transient, 0));
 }
 
 /// Simulates an applier that ignores a database error or ends the transaction itself.
 async fn a_transaction_that_ended_early_is_not_reported_as_committed(kind: Kind) {
     let (database, store) = migrated(kind);
     database.execute("CREATE TABLE account (id BIGINT PRIMARY KEY, balance BIGINT NOT NULL)");
-    let mut endings = vec![("ROLLBACK", NotCommitted::EndedWithin)];
+    let mut endings = vec![("ROLLBACK", NotCommitted::EndedByApplier)];
     if kind == Kind::Postgres {
-        endings.push(("SELECT 1 FROM nowhere", NotCommitted::Swallowed));
+        endings.push(("SELECT 1 FROM nowhere", NotCommitted::ErrorIgnored));
     }
     for (ending, why) in endings {
         let result = store.transact_here(|tx| {
-            claim(tx, &[new_claim("c", "a")], &Frame::default())?;
+            claim(tx, &[new_claim("c", "a")], &TxContext::default())?;
             _ = tx.batch_execute(ending);
             if kind == Kind::Mysql {
                 _ = tx.batch_execute("INSERT INTO account VALUES (1, 1)");
@@ -173,7 +175,7 @@ async fn a_transaction_that_ended_early_is_not_reported_as_committed(kind: Kind)
             Ok(())
         });
         let Err(TransactionError::Database(error)) = result else { panic!("{ending}: {result:?}") };
-        assert!(why.is_in(&error.error), "{ending}: {error}");
+        assert!(why.matches(&error.error), "{ending}: {error}");
         assert_eq!(database.processed(), 0);
         assert_eq!(database.number("SELECT count(*) FROM account"), 0);
     }
@@ -188,7 +190,7 @@ fn errors_are_recognized_in_any_server_language_on_mysql() {
     store.run_alone(migrate).unwrap().unwrap();
     let ended = store.transact_here(|tx| tx.batch_execute("ROLLBACK"));
     let Err(TransactionError::Database(error)) = ended else { panic!("{ended:?}") };
-    assert!(NotCommitted::EndedWithin.is_in(&error.error), "{error}");
+    assert!(NotCommitted::EndedByApplier.matches(&error.error), "{error}");
 }
 
 /// Simulates an applier that begins a nested transaction manually, or catches a panic inside one.
@@ -207,11 +209,11 @@ async fn a_nested_transaction_left_open_is_not_committed(kind: Kind) {
     let cases: [LeaveOpen<'_>; 2] = [&manually, &by_panic];
     for leave_open in cases {
         let result = store.transact_here(|tx| {
-            claim(tx, &[new_claim("c", "a")], &Frame::default())?;
+            claim(tx, &[new_claim("c", "a")], &TxContext::default())?;
             leave_open(tx)
         });
         let Err(TransactionError::Database(error)) = result else { panic!("{result:?}") };
-        assert!(NotCommitted::NestedLeftOpen.is_in(&error.error), "{error}");
+        assert!(NotCommitted::NestedLeftOpen.matches(&error.error), "{error}");
         assert_eq!(database.processed(), 0);
     }
     assert_eq!(claim_now(&store, "c", &["a"]).unwrap(), [Claim::Fresh], "the store still works");
@@ -333,10 +335,10 @@ async fn a_retry_postponed_by_a_wrong_clock_is_rescheduled(kind: Kind) {
         ..held_message()
     });
     let messages: Vec<_> = messages.collect();
-    store.transact_here(|tx| park(tx, "c", messages.clone())).unwrap();
-    let due = |tx: &mut Tx| Ok(look(tx, "c", &["q"], &["e".to_owned()])?.event_types);
+    store.transact_here(|tx| hold_messages(tx, "c", messages.clone())).unwrap();
+    let due = |tx: &mut Tx| Ok(scan_held(tx, "c", &["q"], &["e".to_owned()])?.event_types);
     assert!(store.transact_here(due).unwrap().is_empty());
-    let reschedule = |tx: &mut Tx| bring_back_held(tx, "c", TimeDelta::days(1));
+    let reschedule = |tx: &mut Tx| reset_far_future_held(tx, "c", TimeDelta::days(1));
     assert_eq!(store.transact_here(reschedule).unwrap(), 1);
     assert_eq!(store.transact_here(due).unwrap(), ["e"]);
     assert_eq!(store.transact_here(reschedule).unwrap(), 0);
@@ -347,7 +349,7 @@ async fn a_message_held_again_is_one_row(kind: Kind) {
     let message = held_message();
     let copy = NewHeldMessage { message_id: "Msg-2".into(), ..message.clone() };
     for set in [vec![message.clone(), message.clone()], vec![message, copy.clone(), copy]] {
-        store.transact_here(|tx| park(tx, "c", set.clone())).unwrap();
+        store.transact_here(|tx| hold_messages(tx, "c", set.clone())).unwrap();
     }
     assert_eq!(database.held(), ["malformed"]);
     assert_eq!(database.number("SELECT copies FROM held_message"), 2);
@@ -374,7 +376,7 @@ async fn the_number_of_held_causes_is_bounded(kind: Kind) {
         detail: format!("no customer {}", word(number)),
         ..held_message()
     };
-    store.transact_here(|tx| park(tx, "c", (0..250).map(message).collect())).unwrap();
+    store.transact_here(|tx| hold_messages(tx, "c", (0..250).map(message).collect())).unwrap();
     let causes = || database.number("SELECT count(*) FROM held_cause");
     assert_eq!((causes(), database.number("SELECT sum(messages) FROM held_cause")), (201, 250));
     let lost = "SELECT count(*) FROM held_message WHERE cause NOT IN (SELECT id FROM held_cause)";
@@ -382,8 +384,9 @@ async fn the_number_of_held_causes_is_bounded(kind: Kind) {
     let operator = Operator { name: "p", note: "n" };
     let all = store.read_here(|tx| list_held(tx, "c", &HeldFilter::default(), 300)).unwrap();
     let decide_all = |tx: &mut Tx| {
-        all.iter()
-            .try_for_each(|held| decide(tx, "c", held, operator, Decision::Dismissed).map(drop))
+        all.iter().try_for_each(|held| {
+            resolve_held(tx, "c", held, operator, Decision::Discarded).map(drop)
+        })
     };
     store.transact_here(decide_all).unwrap();
     assert_eq!(causes(), 0, "empty causes must be deleted");
@@ -402,7 +405,7 @@ async fn an_in_doubt_copy_marks_its_row_in_doubt(kind: Kind) {
     };
     let reasons = [HoldReason::Failing, HoldReason::Unclear, HoldReason::TypeClosed];
     for (number, reason) in (0..).zip(reasons) {
-        store.transact_here(|tx| park(tx, "c", vec![copy(number, reason)])).unwrap();
+        store.transact_here(|tx| hold_messages(tx, "c", vec![copy(number, reason)])).unwrap();
     }
     let row = |tx: &mut Tx| find_held(tx, "c", 1);
     let row = store.read_here(row).unwrap().unwrap();
@@ -426,16 +429,17 @@ async fn suspected_poison_messages_are_leased_separately_in_small_batches(kind: 
         next_try: Some(held_message().first_held_at),
         ..held_message()
     };
-    store.transact_here(|tx| park(tx, "c", (1..=60).map(due).collect())).unwrap();
+    store.transact_here(|tx| hold_messages(tx, "c", (1..=60).map(due).collect())).unwrap();
     let lease = TimeDelta::seconds(60);
-    let taken = || store.transact_here(|tx| take(tx, "c", "t", &["q"], 100, lease)).unwrap();
+    let taken =
+        || store.transact_here(|tx| lease_due_held(tx, "c", "t", &["q"], 100, lease)).unwrap();
     let mut sizes: Vec<usize> = (0..4).map(|_| taken().len()).collect();
     sizes.sort_unstable();
     assert_eq!(sizes, [0, 14, 16, 30]);
 }
 
-fn lease_request(lease: TimeDelta) -> Take<'static> {
-    Take { consumer: "c", target: "t", from: None, limit: 100, lease, stops_at_dead: false }
+fn lease_request(lease: TimeDelta) -> LeaseRequest<'static> {
+    LeaseRequest { consumer: "c", target: "t", from: None, limit: 100, lease, stops_at_dead: false }
 }
 
 async fn an_expired_lease_cannot_release_a_newer_lease(kind: Kind) {
@@ -451,7 +455,7 @@ async fn an_expired_lease_cannot_release_a_newer_lease(kind: Kind) {
     let take = |seconds: i64| {
         let lease = TimeDelta::seconds(seconds);
         store
-            .transact_here(|tx| take_outgoing(tx, lease_request(lease), |_, _| true))
+            .transact_here(|tx| lease_outgoing(tx, lease_request(lease), |_, _| true))
             .unwrap()
             .messages
     };
@@ -460,10 +464,10 @@ async fn an_expired_lease_cannot_release_a_newer_lease(kind: Kind) {
     assert_eq!((first.len(), other.len()), (1, 1));
     let release = |lease: Lease, detail: Option<&str>| {
         let pause = Some(TimeDelta::zero());
-        let unsent = Unsent { key: [7; 16], lease, detail: detail.map(Into::into), pause };
+        let unsent = Unsent { key: [7; 16], lease, detail: detail.map(Into::into), delay: pause };
         store.transact_here(|tx| settle_outgoing(tx, &[], std::slice::from_ref(&unsent))).unwrap();
     };
-    let lease = |taken: &[TakenMessage]| Lease::Until(taken[0].message.next_try.unwrap());
+    let lease = |taken: &[LeasedMessage]| Lease::Until(taken[0].message.next_try.unwrap());
     // As if this process had written the row, and its lease had just ended.
     let written = Lease::EndsIn(TimeDelta::zero());
     for stale in [lease(&first), written] {
@@ -504,11 +508,11 @@ fn the_message_before_another_is_found_by_index_on_mysql() {
     let lease = TimeDelta::seconds(60);
     let taken = store.transact_here(|tx| {
         let before = rows_read(tx)?;
-        let taken = take_outgoing(tx, lease_request(lease), |_, _| true)?.messages;
+        let taken = lease_outgoing(tx, lease_request(lease), |_, _| true)?.messages;
         Ok((taken, rows_read(tx)? - before))
     });
     let (taken, rows) = taken.unwrap();
-    assert!(taken.iter().skip(1).all(|taken| taken.behind == Some(taken.message.id - 1)));
+    assert!(taken.iter().skip(1).all(|taken| taken.predecessor == Some(taken.message.id - 1)));
     assert!(taken.len() == 100 && rows < BACKLOG as f64, "{rows} rows were read");
 }
 
@@ -527,8 +531,8 @@ fn held_messages_are_found_by_index_on_mysql() {
     ));
     let work = store.transact_here(|tx| {
         let before = rows_read(tx)?;
-        let due = look(tx, "c", &["q"], &["e".to_owned()])?;
-        park(tx, "c", vec![held_message()])?;
+        let due = scan_held(tx, "c", &["q"], &["e".to_owned()])?;
+        hold_messages(tx, "c", vec![held_message()])?;
         Ok((due, rows_read(tx)? - before))
     });
     let (due, rows) = work.unwrap();

@@ -2,14 +2,14 @@
 
 use crate::admin::ui::fields::{Fields, integer, row_id};
 use crate::admin::ui::texts::Texts;
-use crate::ops::time;
-use crate::store::{HeldMessage, Subject};
+use crate::ops::format_time;
+use crate::store::{HeldMessage, PauseSubject};
 
 /// An operator action. `was_not_applied` is the operator's confirmation that the event has not
 /// taken effect. Payloads are not validated yet.
 pub enum Command {
-    Pause(Subject),
-    Resume(Subject),
+    Pause(PauseSubject),
+    Resume(PauseSubject),
     RetryHeld { ids: Vec<i64>, was_not_applied: bool },
     CorrectHeld { id: i64, payload: String, was_not_applied: bool },
     DiscardHeld(Vec<i64>),
@@ -76,9 +76,9 @@ fn ids(t: &Texts, form: &Fields) -> Result<Vec<i64>, String> {
     if ids.is_empty() { Err(t.nothing_selected.to_owned()) } else { Ok(ids) }
 }
 
-fn subject(form: &Fields) -> Result<Subject, String> {
+fn subject(form: &Fields) -> Result<PauseSubject, String> {
     let text = form.required("subject")?;
-    match text.parse::<Subject>() {
+    match text.parse::<PauseSubject>() {
         Ok(subject) if !subject.name().is_empty() => Ok(subject),
         _ => Err(format!("subject: expected queue/NAME, type/NAME or target/NAME, got {text:?}")),
     }
@@ -105,6 +105,6 @@ impl Preconditions {
 
     pub fn matches(&self, message: &HeldMessage) -> bool {
         self.cause.is_none_or(|cause| cause == message.cause)
-            && self.last_held_at.as_ref().is_none_or(|at| *at == time(message.last_held_at))
+            && self.last_held_at.as_ref().is_none_or(|at| *at == format_time(message.last_held_at))
     }
 }

@@ -9,12 +9,12 @@ use super::command::{Command, Preconditions};
 use crate::admin::ui::components::PAGE_SIZE;
 use crate::admin::ui::texts::{Texts, fill};
 use crate::event::Payload;
-use crate::executor::{Correction, Held};
-use crate::ops::{Again, Operations, Settlement, Tried};
+use crate::executor::{Correction, HeldSource};
+use crate::ops::{DiscardOutcome, Operations, ReapplyOutcome, RetryOutcome};
 use crate::outbox::LONGEST_LEASE;
 use crate::store::{
-    Action, HeldMessage, Operator, Subject, discard_outgoing, find_held, outgoing, pause,
-    paused_targets, record_audit, resume, schedule_some, send_again,
+    AuditAction, HeldMessage, Operator, PauseSubject, discard_outgoing, find_held, find_outgoing,
+    pause, paused_targets, record_audit, resume, retry_outgoing, schedule_cause_retries,
 };
 
 /// A bulk action starts no further messages after this time.
@@ -69,8 +69,8 @@ impl Runner<'_> {
                     Err(outcome) => outcome,
                     Ok(payload) => self.with_held(id, gone(), |message| {
                         let correction =
-                            Some(Correction { payload: &payload, person: self.operator });
-                        self.attempt(Held { message, was_not_applied, correction })
+                            Some(Correction { payload: &payload, operator: self.operator });
+                        self.attempt(HeldSource { message, was_not_applied, correction })
                     }),
                 })
             }
@@ -98,12 +98,12 @@ impl Runner<'_> {
     }
 
     /// Rejects unknown names, because pausing a misspelled name would silently have no effect.
-    fn pause(&self, subject: &Subject) -> Outcome {
+    fn pause(&self, subject: &PauseSubject) -> Outcome {
         let Operations { queues, targets, .. } = self.ops;
         let is_known = match subject {
-            Subject::Queue(name) => queues.iter().any(|queue| queue.name == *name),
-            Subject::Target(name) => targets.contains(name),
-            Subject::EventType(name) => self.event_types.contains(name),
+            PauseSubject::Queue(name) => queues.iter().any(|queue| queue.name == *name),
+            PauseSubject::Target(name) => targets.contains(name),
+            PauseSubject::EventType(name) => self.event_types.contains(name),
         };
         if is_known {
             self.set_paused(pause, subject, self.t.result_paused)
@@ -112,7 +112,7 @@ impl Runner<'_> {
         }
     }
 
-    fn set_paused(&self, change: PauseOrResume, subject: &Subject, done: &str) -> Outcome {
+    fn set_paused(&self, change: PauseOrResume, subject: &PauseSubject, done: &str) -> Outcome {
         let Operations { store, consumer, .. } = self.ops;
         match store.transact_here(|tx| change(tx, consumer, subject, self.operator)) {
             Ok(true) => Outcome::done(done),
@@ -159,41 +159,44 @@ impl Runner<'_> {
             return vec![self.database_error(error)];
         }
         let attempt =
-            |message: &_| self.attempt(Held { message, was_not_applied, correction: None });
+            |message: &_| self.attempt(HeldSource { message, was_not_applied, correction: None });
         self.for_each(ids, |id| self.with_held(id, Outcome::done(self.t.result_gone), attempt))
     }
 
     fn audit_retry(&self, subject: &str) -> Result<(), crate::store::TransactionError> {
         let Operations { store, consumer, .. } = self.ops;
-        store
-            .transact_here(|tx| record_audit(tx, consumer, self.operator, Action::Retried, subject))
+        store.transact_here(|tx| {
+            record_audit(tx, consumer, self.operator, AuditAction::Retried, subject)
+        })
     }
 
-    fn attempt(&self, held: Held<'_>) -> Outcome {
+    fn attempt(&self, held: HeldSource<'_>) -> Outcome {
         let (t, is_correction) = (self.t, held.correction.is_some());
         match self.ops.retry(held) {
-            Ok(Tried::Applied) => Outcome::done(t.result_applied),
-            Ok(Tried::Duplicate) if is_correction => {
+            Ok(RetryOutcome::Applied) => Outcome::done(t.result_applied),
+            Ok(RetryOutcome::Duplicate) if is_correction => {
                 Outcome::failed(t.result_not_corrected.to_owned())
             }
-            Ok(Tried::Duplicate) => Outcome::done(t.result_duplicate),
-            Ok(Tried::Held(_, detail)) => Outcome::failed(fill(t.result_held, &[&detail])),
-            Ok(Tried::HandedOver) => Outcome::done(t.result_delegated),
-            Ok(Tried::Refused(reason)) => Outcome::failed(fill(t.result_refused, &[reason])),
+            Ok(RetryOutcome::Duplicate) => Outcome::done(t.result_duplicate),
+            Ok(RetryOutcome::Held(_, detail)) => Outcome::failed(fill(t.result_held, &[&detail])),
+            Ok(RetryOutcome::HandedOver) => Outcome::done(t.result_delegated),
+            Ok(RetryOutcome::Refused(reason)) => Outcome::failed(fill(t.result_refused, &[reason])),
             Err(error) => self.database_error(error),
         }
     }
 
     fn discard(&self, message: &HeldMessage) -> Outcome {
         let t = self.t;
-        if let Some(reason) = self.ops.cannot_settle(message) {
+        if let Some(reason) = self.ops.discard_blocker(message) {
             return Outcome::failed(fill(t.invalid_event, &[&reason]));
         }
-        match self.ops.settle(message, self.operator) {
-            Ok(Settlement::Settled) => Outcome::done(t.result_event_discarded),
-            Ok(Settlement::Dismissed) => Outcome::done(t.result_discarded),
-            Ok(Settlement::DoneBefore) => Outcome::failed(t.result_already_claimed.to_owned()),
-            Ok(Settlement::Gone) => Outcome::failed(t.result_gone_meanwhile.to_owned()),
+        match self.ops.discard(message, self.operator) {
+            Ok(DiscardOutcome::Settled) => Outcome::done(t.result_event_discarded),
+            Ok(DiscardOutcome::Deleted) => Outcome::done(t.result_discarded),
+            Ok(DiscardOutcome::AlreadyClaimed) => {
+                Outcome::failed(t.result_already_claimed.to_owned())
+            }
+            Ok(DiscardOutcome::NotHeld) => Outcome::failed(t.result_gone_meanwhile.to_owned()),
             Err(error) => self.database_error(error),
         }
     }
@@ -202,11 +205,11 @@ impl Runner<'_> {
         let Operations { store, consumer, targets, .. } = self.ops;
         let subject = format!("outbox/{id}");
         let result = store.transact_here(|tx| {
-            let scheduled = send_again(tx, consumer, &[id], LONGEST_LEASE)?;
+            let scheduled = retry_outgoing(tx, consumer, &[id], LONGEST_LEASE)?;
             if scheduled > 0 {
-                record_audit(tx, consumer, self.operator, Action::Retried, &subject)?;
+                record_audit(tx, consumer, self.operator, AuditAction::Retried, &subject)?;
             }
-            let target = outgoing(tx, consumer, id)?.map(|(message, _)| message.target);
+            let target = find_outgoing(tx, consumer, id)?.map(|(message, _)| message.target);
             let paused = paused_targets(tx, consumer)?;
             let is_inactive = |name: &String| !targets.contains(name) || paused.contains_key(name);
             Ok((scheduled, target.filter(is_inactive)))
@@ -237,14 +240,18 @@ impl Runner<'_> {
         let t = self.t;
         let count =
             self.preconditions.reapply_count.map(|n| usize::try_from(n).unwrap_or(usize::MAX));
-        match self.ops.apply_again(event_id, payload, may_differ, self.operator, count) {
-            Ok(Again::Applied) => Outcome::done(t.result_applied),
-            Ok(Again::DoneBefore) => Outcome::done(t.result_already_reapplied),
-            Ok(Again::Refused(reason)) => Outcome::failed(fill(t.result_refused, &[&reason])),
-            Ok(Again::Unknown(reason)) => {
+        match self.ops.reapply(event_id, payload, may_differ, self.operator, count) {
+            Ok(ReapplyOutcome::Applied) => Outcome::done(t.result_applied),
+            Ok(ReapplyOutcome::AlreadyReapplied) => Outcome::done(t.result_already_reapplied),
+            Ok(ReapplyOutcome::Refused(reason)) => {
+                Outcome::failed(fill(t.result_refused, &[&reason]))
+            }
+            Ok(ReapplyOutcome::ConnectionLost(reason)) => {
                 Outcome::failed(fill(t.result_response_lost, &[&reason, self.operator.note]))
             }
-            Ok(Again::Unclear(reason)) => Outcome::failed(fill(t.result_in_doubt, &[&reason])),
+            Ok(ReapplyOutcome::InDoubt(reason)) => {
+                Outcome::failed(fill(t.result_in_doubt, &[&reason]))
+            }
             Err(reason) => self.database_error(reason),
         }
     }
@@ -258,8 +265,9 @@ impl Runner<'_> {
         let mut after = i64::MIN;
         let mut outcome = self.t.result_unchanged;
         loop {
-            let step =
-                |tx: &mut _| schedule_some(tx, consumer, cause, (after, last), SCHEDULE_BATCH);
+            let step = |tx: &mut _| {
+                schedule_cause_retries(tx, consumer, cause, (after, last), SCHEDULE_BATCH)
+            };
             match store.transact_here(step) {
                 Ok(Some(id)) => (after, outcome) = (id, self.t.result_scheduled),
                 Ok(None) => return Outcome::done(outcome),
@@ -269,5 +277,9 @@ impl Runner<'_> {
     }
 }
 
-type PauseOrResume =
-    fn(&mut crate::store::DbConnection, &str, &Subject, Operator<'_>) -> diesel::QueryResult<bool>;
+type PauseOrResume = fn(
+    &mut crate::store::DbConnection,
+    &str,
+    &PauseSubject,
+    Operator<'_>,
+) -> diesel::QueryResult<bool>;

@@ -16,7 +16,7 @@ use crate::admin::ui::texts::fill;
 use crate::ops::json;
 use crate::outcome::{HoldReason, NextTry};
 use crate::store::{
-    DbConnection, HeldBrief, HeldCause, HeldFilter, brief_held, held_causes, newest_of_cause,
+    DbConnection, HeldBrief, HeldCause, HeldFilter, held_causes, list_held_brief, newest_of_cause,
 };
 
 const MAX_CAUSES: usize = 200;
@@ -44,7 +44,7 @@ pub async fn show_cause(ctx: &PageContext) -> PageResult<CauseMessages> {
         let cause = held_causes(tx, consumer)?.into_iter().find(|cause| Some(cause.id) == id);
         let Some(cause) = cause else { return Ok(None) };
         let filter = HeldFilter { cause: id, after_id, ..HeldFilter::default() };
-        let messages = brief_held(tx, consumer, &filter, PAGE_SIZE as i64 + 1)?;
+        let messages = list_held_brief(tx, consumer, &filter, PAGE_SIZE as i64 + 1)?;
         let last = newest_of_cause(tx, consumer, cause.id)?.unwrap_or_default();
         Ok(Some((cause, messages, last)))
     };

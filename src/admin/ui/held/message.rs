@@ -14,7 +14,7 @@ use crate::admin::ui::payload::{json_block, message_body, pretty};
 use crate::admin::ui::texts::{Texts, fill};
 use crate::executor::short_digest;
 use crate::ops::json;
-use crate::ops::{Beside, MAX_DIFFERENCES, time, time_utc};
+use crate::ops::{HeldComparison, MAX_DIFFERENCES, format_time, format_time_utc};
 use crate::outcome::HoldReason;
 use crate::store::{DbConnection, HeldMessage, StoredClaim, find_held};
 
@@ -23,16 +23,16 @@ pub async fn show_message(ctx: &PageContext) -> PageResult<json::Comparison> {
     let (t, id, ops) = (ctx.texts, ctx.path_id(), runtime.ops.clone());
     let read = move |tx: &mut DbConnection, consumer: &str| {
         let found = id.map(|id| find_held(tx, consumer, id)).transpose()?.flatten();
-        found.map(|message| Beside::look(tx, &ops, message)).transpose()
+        found.map(|message| HeldComparison::load(tx, &ops, message)).transpose()
     };
     let comparison = runtime.read(read).await?.ok_or(PageError::NotFound(t.no_longer_held))?;
     let title = format!("{} {}", t.message, comparison.message.id);
     Ok(Page::new(Section::Held, &title, render(ctx, &comparison), (&comparison).into()))
 }
 
-fn render(ctx: &PageContext, comparison: &Beside) -> Markup {
+fn render(ctx: &PageContext, comparison: &HeldComparison) -> Markup {
     let t = ctx.texts;
-    let Beside { message, event, .. } = comparison;
+    let HeldComparison { message, event, .. } = comparison;
     let (title, advice) = reason_texts(t, &message.reason);
     html! {
         p.breadcrumb {
@@ -79,12 +79,12 @@ fn render(ctx: &PageContext, comparison: &Beside) -> Markup {
     }
 }
 
-fn render_comparison(ctx: &PageContext, comparison: &Beside) -> Markup {
+fn render_comparison(ctx: &PageContext, comparison: &HeldComparison) -> Markup {
     let (t, Ok(event)) = (ctx.texts, &comparison.event) else { return html! {} };
     let Some(claim) = comparison.claim() else { return html! { p.muted { (t.never_applied) } } };
     let incoming = [
         (t.event_type, event.event_type.clone()),
-        (t.occurred_at, event.occurred_at.map_or_else(String::new, time_utc)),
+        (t.occurred_at, event.occurred_at.map_or_else(String::new, format_time_utc)),
         (t.digest, short_digest(&event.digest.0)),
     ];
     let rows = incoming.into_iter().zip(applied_values(claim));
@@ -136,7 +136,8 @@ fn render_comparison(ctx: &PageContext, comparison: &Beside) -> Markup {
 }
 
 fn applied_values(claim: &StoredClaim) -> [String; 3] {
-    let occurred_at = claim.occurred_at.map_or_else(String::new, |at| time_utc(at.and_utc()));
+    let occurred_at =
+        claim.occurred_at.map_or_else(String::new, |at| format_time_utc(at.and_utc()));
     let digest = short_digest(&claim.claim.digest);
     [claim.event_type.clone(), occurred_at, digest]
 }
@@ -147,7 +148,7 @@ fn value_cell(t: &Texts, text: Option<&str>) -> Markup {
     }
 }
 
-fn forms(ctx: &PageContext, comparison: &Beside) -> Markup {
+fn forms(ctx: &PageContext, comparison: &HeldComparison) -> Markup {
     let t = ctx.texts;
     let HeldMessage { id, reason, cause, last_held_at, .. } = &comparison.message;
     let held_as = |expected: HoldReason| expected.as_str() == reason;
@@ -163,7 +164,7 @@ fn forms(ctx: &PageContext, comparison: &Beside) -> Markup {
     };
     let not_applied = html! {
         @if held_as(HoldReason::Unclear) || held_as(HoldReason::PastHorizon) {
-            input type="hidden" name="last_held_at" value=(time(*last_held_at));
+            input type="hidden" name="last_held_at" value=(format_time(*last_held_at));
             label.check {
                 input type="checkbox" name="not_applied" value="yes"; (t.confirm_not_applied)
             }

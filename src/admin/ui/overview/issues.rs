@@ -8,7 +8,7 @@ use crate::admin::history::Trend;
 use crate::admin::ui::context::PageContext;
 use crate::admin::ui::format::number;
 use crate::admin::ui::texts::{Texts, fill};
-use crate::store::Subject;
+use crate::store::PauseSubject;
 
 /// Failures are reported only after this time, because many events merely arrive out of order.
 const FAILURE_GRACE_SECONDS: i64 = 60;
@@ -92,8 +92,8 @@ fn paused(
     (subject, by, at): &(String, String, NaiveDateTime),
 ) -> Option<Issue> {
     let t = ctx.texts;
-    let subject: Subject = subject.parse().ok()?;
-    let limit = queues.iter().find(|queue| Subject::Queue(queue.name.clone()) == subject);
+    let subject: PauseSubject = subject.parse().ok()?;
+    let limit = queues.iter().find(|queue| PauseSubject::Queue(queue.name.clone()) == subject);
     let limit = limit.map(|queue| queue.limit.as_secs());
     let elapsed = (ctx.now - *at).num_seconds().unsigned_abs();
     Some(Issue {
@@ -109,7 +109,7 @@ fn paused(
 
 fn failing_type(ctx: &PageContext, snapshot: &Snapshot, event_type: &TypeState) -> Option<Issue> {
     let t = ctx.texts;
-    if snapshot.pause(&Subject::EventType(event_type.name.clone())).is_some() {
+    if snapshot.pause(&PauseSubject::EventType(event_type.name.clone())).is_some() {
         return None;
     }
     let cause = snapshot.top_failure(&event_type.name);
@@ -127,7 +127,7 @@ fn failing_type(ctx: &PageContext, snapshot: &Snapshot, event_type: &TypeState) 
 }
 
 fn unreachable_target(t: &Texts, snapshot: &Snapshot, target: &TargetState) -> Option<Issue> {
-    if snapshot.pause(&Subject::Target(target.name.clone())).is_some() {
+    if snapshot.pause(&PauseSubject::Target(target.name.clone())).is_some() {
         return None;
     }
     let reason = target.error()?.to_owned();

@@ -9,7 +9,7 @@ use crate::admin::history::{History, Trend};
 use crate::admin::state::{AppState, ServiceState};
 use crate::admin::ui::components::needs_attention;
 use crate::outcome::HoldReason;
-use crate::store::{DbConnection, HeldCause, Subject, count_outgoing, held_causes, paused};
+use crate::store::{DbConnection, HeldCause, PauseSubject, count_outgoing, held_causes, paused};
 
 pub struct Snapshot {
     pub consumer: String,
@@ -92,7 +92,7 @@ impl Snapshot {
         };
         let tables = runtime.read(read).await.map_err(|error| error.to_string());
         let elapsed = start.elapsed();
-        let router = runtime.eye.look().await;
+        let router = runtime.router.snapshot().await;
         let status = router.as_ref().map(|router| &router.status);
         let histories = state.histories();
         let queues = runtime.ops.queues.iter().enumerate().map(|(index, queue)| QueueState {
@@ -107,7 +107,7 @@ impl Snapshot {
                 name: name.clone(),
                 applied: info.metrics.applied(name),
                 waiting: status.map_or(0, |status| status.waiting),
-                is_suspended: status.is_some_and(|status| status.is_closed),
+                is_suspended: status.is_some_and(|status| status.is_suspended),
             }
         });
         let outgoing = tables.as_ref().map_or(&[][..], |tables| &tables.outgoing);
@@ -136,7 +136,7 @@ impl Snapshot {
         self.database.tables.as_ref().ok().map(|(tables, _)| tables)
     }
 
-    pub fn pause(&self, subject: &Subject) -> Option<&(String, String, NaiveDateTime)> {
+    pub fn pause(&self, subject: &PauseSubject) -> Option<&(String, String, NaiveDateTime)> {
         let subject = subject.to_string();
         self.tables()?.paused.iter().find(|(paused, ..)| *paused == subject)
     }
@@ -172,7 +172,7 @@ impl Snapshot {
 
 impl QueueState {
     pub fn trend(&self, snapshot: &Snapshot) -> Trend {
-        match snapshot.pause(&Subject::Queue(self.name.clone())) {
+        match snapshot.pause(&PauseSubject::Queue(self.name.clone())) {
             Some(_) => Trend::Unknown,
             None => self.history.trend(self.limit),
         }

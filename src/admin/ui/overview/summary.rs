@@ -6,7 +6,7 @@ use serde::Serialize;
 use super::snapshot::{QueueState, Snapshot, Tables, TargetState};
 use crate::admin::history::Trend;
 use crate::admin::monitoring::HealthIssues;
-use crate::store::Subject;
+use crate::store::PauseSubject;
 
 #[derive(Serialize, JsonSchema)]
 #[schemars(rename = "Overview")]
@@ -80,7 +80,7 @@ impl Queue {
         };
         Self {
             name: queue.name.clone(),
-            is_paused: snapshot.pause(&Subject::Queue(queue.name.clone())).is_some(),
+            is_paused: snapshot.pause(&PauseSubject::Queue(queue.name.clone())).is_some(),
             received_per_second: queue.history.rate(|counts| counts.received),
             settled_per_second: queue.history.rate(|counts| counts.settled),
             waiting: queue.waiting,
@@ -96,7 +96,7 @@ impl Summary {
     pub fn new(snapshot: &Snapshot) -> Self {
         let event_types = snapshot.event_types.iter().map(|state| EventType {
             event_type: state.name.clone(),
-            is_paused: snapshot.pause(&Subject::EventType(state.name.clone())).is_some(),
+            is_paused: snapshot.pause(&PauseSubject::EventType(state.name.clone())).is_some(),
             is_closed: state.is_suspended,
             applied: state.applied,
             waiting: state.waiting,

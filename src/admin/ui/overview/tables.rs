@@ -7,10 +7,10 @@ use crate::admin::ui::components::{tag, target_link};
 use crate::admin::ui::context::PageContext;
 use crate::admin::ui::format::{number, utc_time};
 use crate::admin::ui::texts::fill;
-use crate::store::Subject;
+use crate::store::PauseSubject;
 
 struct Row {
-    subject: Subject,
+    subject: PauseSubject,
     /// The label shown unless the subject is paused. `Err` is highlighted as a warning.
     state: Result<&'static str, &'static str>,
     numbers: [i64; 2],
@@ -20,7 +20,7 @@ impl Snapshot {
     pub fn event_type_table(&self, ctx: &PageContext) -> Markup {
         let t = ctx.texts;
         let row = |event_type: &TypeState| Row {
-            subject: Subject::EventType(event_type.name.clone()),
+            subject: PauseSubject::EventType(event_type.name.clone()),
             state: if event_type.is_suspended {
                 Err(t.suspended)
             } else if self.top_failure(&event_type.name).is_some() {
@@ -43,7 +43,7 @@ impl Snapshot {
         }
         let t = ctx.texts;
         let row = |target: &TargetState| Row {
-            subject: Subject::Target(target.name.clone()),
+            subject: PauseSubject::Target(target.name.clone()),
             state: match target.error() {
                 Some(_) => Err(t.unreachable),
                 None if target.dead > 0 => Err(t.has_dead_letters),
@@ -76,7 +76,7 @@ impl Snapshot {
                             tr {
                                 th scope="row" {
                                     @match &row.subject {
-                                        Subject::Target(name) => (target_link(name)),
+                                        PauseSubject::Target(name) => (target_link(name)),
                                         subject => (subject.name()),
                                     }
                                 }
@@ -104,7 +104,7 @@ impl Snapshot {
     }
 
     /// Shows who paused the subject, if anyone, and the button to pause or resume it.
-    pub fn pause_control(&self, ctx: &PageContext, subject: &Subject) -> Markup {
+    pub fn pause_control(&self, ctx: &PageContext, subject: &PauseSubject) -> Markup {
         let (t, pause) = (ctx.texts, self.pause(subject));
         let (path, text) =
             if pause.is_some() { ("/resume", t.resume) } else { ("/pause", t.pause) };

@@ -13,7 +13,7 @@ use crate::admin::ui::format::{number, rate};
 use crate::admin::ui::layout::Section;
 use crate::admin::ui::page::{Page, PageResult};
 use crate::admin::ui::texts::fill;
-use crate::store::{HeldCause, Subject};
+use crate::store::{HeldCause, PauseSubject};
 use crate::telemetry::QueueCounts;
 
 const MAX_CAUSES: usize = 3;
@@ -96,7 +96,7 @@ impl Snapshot {
         let now = history.rate(received);
         let peak = history.highest_rate(received);
         let label = fill(t.last_hour, &[&rate(now), &rate(peak)]);
-        let subject = Subject::Queue(queue.name.clone());
+        let subject = PauseSubject::Queue(queue.name.clone());
         let (class, state) = self.queue_state(ctx, queue);
         html! {
             article.card {
@@ -123,7 +123,7 @@ impl Snapshot {
     /// Returns the CSS class and label of a queue's state.
     fn queue_state(&self, ctx: &PageContext, queue: &QueueState) -> (&'static str, String) {
         let t = ctx.texts;
-        if self.pause(&Subject::Queue(queue.name.clone())).is_some() {
+        if self.pause(&PauseSubject::Queue(queue.name.clone())).is_some() {
             return ("warn", t.paused.to_owned());
         }
         if self.error(&format!("queue/{}", queue.name)).is_some() {

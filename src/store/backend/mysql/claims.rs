@@ -15,7 +15,8 @@ use crate::store::backend::rows::{NumberRow, TimeRow, hash};
 use crate::store::backend::traits::ClaimOps;
 use crate::store::schema::processed_event_payload;
 use crate::store::types::{
-    ClaimResults, DatedClaim, EventKey, Frame, Hash, KnownClaim, NewClaim, NewPayload, StoredClaim,
+    ClaimResults, DatedClaim, EventKey, Hash, KnownClaim, NewClaim, NewPayload, StoredClaim,
+    TxContext,
 };
 
 impl ClaimOps for MysqlConnection {
@@ -24,8 +25,8 @@ impl ClaimOps for MysqlConnection {
     /// Under READ COMMITTED, each lookup sees claims that were committed concurrently. INSERT
     /// IGNORE and ON DUPLICATE KEY UPDATE are avoided because they would also hide violations of
     /// other unique keys.
-    fn claim(&mut self, claims: &[NewClaim<'_>], context: &Frame) -> QueryResult<ClaimResults> {
-        let mut known = if context.expects_known {
+    fn claim(&mut self, claims: &[NewClaim<'_>], context: &TxContext) -> QueryResult<ClaimResults> {
+        let mut known = if context.expects_duplicates {
             look_up(self, claims, context.number)?
         } else {
             HashMap::new()
@@ -81,7 +82,7 @@ impl ClaimOps for MysqlConnection {
         &mut self,
         key: &EventKey,
         until: NaiveDateTime,
-        context: &Frame,
+        context: &TxContext,
     ) -> QueryResult<usize> {
         let hex = hex(&key.bytes);
         let claim = format!("p.event_key = x'{hex}' AND p.processed_at <= '{until}'");
@@ -93,12 +94,12 @@ impl ClaimOps for MysqlConnection {
         let sql = format!("DELETE p FROM processed_event p WHERE {claim}");
         let deleted = diesel::sql_query(sql).execute(self)?;
         if deleted > 0 {
-            self.forget_mark(key, context)?;
+            self.clear_in_doubt_mark(key, context)?;
         }
         Ok(deleted)
     }
 
-    fn forget_mark(&mut self, key: &EventKey, context: &Frame) -> QueryResult<()> {
+    fn clear_in_doubt_mark(&mut self, key: &EventKey, context: &TxContext) -> QueryResult<()> {
         let hex = hex(&key.bytes);
         let others = format!("id <> {}", context.number);
         diesel::sql_query(format!(
@@ -200,7 +201,7 @@ fn known(
     event_time: Option<NaiveDateTime>,
     is_unclear: i64,
 ) -> QueryResult<KnownClaim> {
-    Ok(KnownClaim { digest: hash(digest)?, event_time, is_unclear: is_unclear != 0 })
+    Ok(KnownClaim { digest: hash(digest)?, event_time, is_in_doubt: is_unclear != 0 })
 }
 
 /// Tests whether the claim `p` was committed prematurely. The caller adds the closing parenthesis.

@@ -9,11 +9,11 @@ use url::Url;
 
 use super::sql_mode;
 use crate::sql::Dialect;
-use crate::store::backend::info::Kind;
+use crate::store::backend::info::BackendInfo;
 use crate::store::backend::rows::{NumberRow, Setting, on_primary};
 use crate::store::backend::traits::TransactionOps;
 
-pub const KIND: Kind = Kind {
+pub const KIND: BackendInfo = BackendInfo {
     feature: "mysql",
     dialect: Dialect::Mysql,
     has_time_types: true,

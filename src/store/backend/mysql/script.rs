@@ -18,10 +18,10 @@ use crate::sql::{Statement, Verb};
 use crate::store::backend::bound::Bound;
 use crate::store::backend::rows::{NumberRow, TextRow};
 use crate::store::backend::script::{
-    Failure, Plan, ScriptOps, Shown, Step, StepValues, columns_changed,
+    Failure, Plan, ScriptOps, StatementOutput, Step, StepValues, columns_changed,
 };
 use crate::store::backend::traits::TransactionOps;
-use crate::store::types::{ErrorClass, TIME_FORMAT, Target, Value};
+use crate::store::types::{ErrorClass, ParameterTarget, TIME_FORMAT, Value};
 
 /// Below MariaDB's default `max_allowed_packet`. A larger batch runs statement by statement.
 const MAX_BLOCK_BYTES: usize = 15 << 20;
@@ -77,9 +77,9 @@ impl ScriptOps for MysqlConnection {
             return Err(columns_changed());
         }
         if !error.to_string().starts_with(EVENTS_FAILED) {
-            return match self.class_of(&error) {
+            return match self.classify(&error) {
                 // Strict mode turns warnings ("Data truncated") into errors that bypass handlers.
-                ErrorClass::Never | ErrorClass::Later if events.len() > 1 => {
+                ErrorClass::Permanent | ErrorClass::Transient if events.len() > 1 => {
                     self.batch_execute("ROLLBACK TO SAVEPOINT hapax")?;
                     match run_one_by_one(self, plan, events)? {
                         failures if failures.is_empty() => Err(error),
@@ -103,19 +103,19 @@ impl ScriptOps for MysqlConnection {
         Ok(found.into_iter().map(failure).collect())
     }
 
-    fn show(
+    fn dry_run(
         &mut self,
         statement: &Statement,
-        _: &[Target],
+        _: &[ParameterTarget],
         values: &[Value<'_>],
-    ) -> QueryResult<Shown> {
-        Ok(Shown { changed: execute(self, statement, values, "")?, rows: Vec::new() })
+    ) -> QueryResult<StatementOutput> {
+        Ok(StatementOutput { changed: execute(self, statement, values, "")?, rows: Vec::new() })
     }
 
-    fn bodies(
+    fn query_bodies(
         &mut self,
         statement: &Statement,
-        _: &[Target],
+        _: &[ParameterTarget],
         values: &[Value<'_>],
     ) -> QueryResult<Vec<String>> {
         let mut sql = statement.sql_by_position(|index| literal(&values[index]));
@@ -130,7 +130,11 @@ impl ScriptOps for MysqlConnection {
         Ok(rows.into_iter().map(|row| row.text).collect())
     }
 
-    fn run_over(&mut self, statement: &Statement, batch: &Value<'_>) -> QueryResult<usize> {
+    fn execute_for_batch(
+        &mut self,
+        statement: &Statement,
+        batch: &Value<'_>,
+    ) -> QueryResult<usize> {
         Bound::new(statement, std::iter::repeat(batch)).execute(self)
     }
 }

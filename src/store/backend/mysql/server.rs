@@ -64,7 +64,7 @@ impl ServerOps for MysqlConnection {
         Ok(notes)
     }
 
-    fn lasting(&mut self) -> QueryResult<Option<String>> {
+    fn rollback_hazard(&mut self) -> QueryResult<Option<String>> {
         // Check every table, because a view, trigger or function can write to any of them.
         let found = tables_without_transactions(self)?.into_iter().next();
         Ok(found.map(|row| format!("the engine of the table {} cannot roll back", row.name)))

@@ -10,7 +10,7 @@ use super::{sql_mode, time};
 use crate::event::{Zone, hex};
 use crate::store::backend::rows::NumberRow;
 use crate::store::backend::traits::TransactionOps;
-use crate::store::types::{ErrorClass, Frame, NotCommitted};
+use crate::store::types::{ErrorClass, NotCommitted, TxContext};
 
 /// Short, because a waiting transaction holds locks on claims that others may need.
 const LOCK_TIMEOUT_SECONDS: u32 = 1;
@@ -62,7 +62,7 @@ impl TransactionOps for MysqlConnection {
         &mut self,
         session_state: &mut String,
         zone: &str,
-        context: &Frame,
+        context: &TxContext,
     ) -> QueryResult<()> {
         let limit = context.statement_timeout;
         let (seconds, millis) = (limit.as_secs_f64(), limit.as_millis());
@@ -94,7 +94,7 @@ impl TransactionOps for MysqlConnection {
         false
     }
 
-    fn commit(&mut self, _: &str, context: &Frame) -> QueryResult<()> {
+    fn commit(&mut self, _: &str, context: &TxContext) -> QueryResult<()> {
         let mut sql = "RELEASE SAVEPOINT hapax; ".to_owned();
         if !context.claims.is_empty() {
             _ = write!(sql, "DELETE FROM processed_event_open WHERE id = {}; ", context.number);
@@ -110,10 +110,10 @@ impl TransactionOps for MysqlConnection {
         sql.push_str("COMMIT");
         self.batch_execute(&sql).map_err(|error| match error.to_string() {
             text if text.starts_with("SAVEPOINT hapax does not exist") => {
-                NotCommitted::EndedWithin.into_error()
+                NotCommitted::EndedByApplier.into_error()
             }
             text if text.starts_with("Subquery returns more than 1 row") => {
-                NotCommitted::RulesChanged.into_error()
+                NotCommitted::RetentionChanged.into_error()
             }
             _ => error,
         })?;
@@ -133,7 +133,7 @@ impl TransactionOps for MysqlConnection {
     ///
     /// Uses a session variable because MySQL cannot prepare `SHOW ERRORS`, and because the next
     /// statement clears the diagnostics, which would break a second call.
-    fn class_of(&mut self, _: &Error) -> ErrorClass {
+    fn classify(&mut self, _: &Error) -> ErrorClass {
         _ = self.batch_execute(
             "GET DIAGNOSTICS @hapax_errors = NUMBER;
              GET DIAGNOSTICS CONDITION 1 @hapax_first_error = MYSQL_ERRNO;
@@ -143,10 +143,10 @@ impl TransactionOps for MysqlConnection {
         let number = "IF(@hapax_error = 1105, @hapax_first_error, @hapax_error)";
         diesel::sql_query(format!("SELECT CAST({number} AS SIGNED) AS number"))
             .get_result::<NumberRow>(self)
-            .map_or(ErrorClass::Lost, |found| classify_error_number(found.number))
+            .map_or(ErrorClass::ConnectionLost, |found| classify_error_number(found.number))
     }
 
-    fn has_ended_surely(&mut self) -> bool {
+    fn has_ended_on_server(&mut self) -> bool {
         self.batch_execute("RELEASE SAVEPOINT hapax").is_err()
     }
 }

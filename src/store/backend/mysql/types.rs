@@ -11,7 +11,7 @@ use super::time::parse_zone;
 use crate::sql::{Destination, Dialect, Role, Statement, Table, Use};
 use crate::store::backend::catalog::{self, Catalog, CatalogColumn};
 use crate::store::backend::rows::TextRow;
-use crate::store::types::{ColumnType, Repertoire, Target, TimeType};
+use crate::store::types::{ColumnType, ParameterTarget, Repertoire, TimeType};
 
 /// Invisible columns come last, because an INSERT without a column list skips them.
 const COLUMNS: &str = "SELECT column_name AS name, CAST(column_type AS CHAR) AS sql_type,
@@ -40,10 +40,10 @@ impl Types {
         &mut self,
         connection: &mut MysqlConnection,
         statement: &Statement,
-    ) -> QueryResult<Vec<Target>> {
+    ) -> QueryResult<Vec<ParameterTarget>> {
         let target = |used: &Option<Use>| match used {
             Some(used) => Ok(catalog::target(used, self.column_target(connection, used)?, true)),
-            None => Ok(Target::default()),
+            None => Ok(ParameterTarget::default()),
         };
         statement.uses().iter().map(target).collect()
     }
@@ -61,7 +61,7 @@ impl Types {
         &mut self,
         connection: &mut MysqlConnection,
         used: &Use,
-    ) -> QueryResult<Target> {
+    ) -> QueryResult<ParameterTarget> {
         let mut target = match (self.column(connection, used)?, &used.destination) {
             (Some((table, column)), destination) => {
                 let column_type = column_type(connection, &column)?;
@@ -72,12 +72,12 @@ impl Types {
                 if can_probe && !matches!(destination, Destination::Argument(..)) {
                     self.watched.entry(table.clone()).or_default().insert(column.name);
                 }
-                Target::new(column_type, &column.sql_type)
+                ParameterTarget::new(column_type, &column.sql_type)
             }
             (None, Destination::TimeFunction) => {
-                Target::new(ColumnType::Time(TimeType::DateOrDateTime), "datetime")
+                ParameterTarget::new(ColumnType::Time(TimeType::DateOrDateTime), "datetime")
             }
-            (None, _) => Target::default(),
+            (None, _) => ParameterTarget::default(),
         };
         if matches!(target.column_type, ColumnType::Time(_)) {
             target.allows_zero_date = !setting(connection, "sql_mode")?.contains("NO_ZERO_DATE");

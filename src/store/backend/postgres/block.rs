@@ -10,7 +10,7 @@ use super::literal::{cast, push_element, quoted};
 use super::types::placeholders;
 use crate::sql::Verb;
 use crate::store::backend::script::{Step, StepValues};
-use crate::store::types::{ColumnType, Target};
+use crate::store::types::{ColumnType, ParameterTarget};
 
 /// The SQLSTATE of an event that changed the wrong number of rows.
 const WRONG_ROWS: &str = "HPX01";
@@ -40,7 +40,7 @@ pub fn input(steps: &[Step], events: &[&[StepValues<'_>]]) -> String {
 /// The block. A failing event rolls back the events since the previous failure. These run again,
 /// and then the rest, so each event sees what it would see alone. The failures are reported in an
 /// error, because a block cannot return anything.
-pub fn block(steps: &[Step], targets: &[Vec<Target>], guards: &str) -> String {
+pub fn block(steps: &[Step], targets: &[Vec<ParameterTarget>], guards: &str) -> String {
     let (mut declared, mut statements, mut offset) = (String::new(), String::new(), 0);
     for (step, targets) in steps.iter().zip(targets) {
         if step.repeats {
@@ -120,7 +120,12 @@ fn is_plain(sql_type: &str) -> bool {
 }
 
 /// One execution: it reads its values from `offset` on, runs, and checks its row count.
-fn statement(step: &Step, targets: &[Target], offset: usize, declared: &mut String) -> String {
+fn statement(
+    step: &Step,
+    targets: &[ParameterTarget],
+    offset: usize,
+    declared: &mut String,
+) -> String {
     let statement = &step.statement;
     // Equal values share a variable, or an expression in GROUP BY would not match its copy.
     let numbers = placeholders(statement, |index| {
@@ -128,7 +133,7 @@ fn statement(step: &Step, targets: &[Target], offset: usize, declared: &mut Stri
     });
     let variable = |index: usize| format!("hapax_{}_{}", step.number, numbers[index]);
     let mut text = String::new();
-    for (index, Target { sql_type, .. }) in targets.iter().enumerate() {
+    for (index, ParameterTarget { sql_type, .. }) in targets.iter().enumerate() {
         if !numbers[..index].contains(&numbers[index]) {
             let (name, sql_type) =
                 (variable(index), if is_plain(sql_type) { sql_type } else { "text" });

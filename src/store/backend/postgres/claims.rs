@@ -16,11 +16,11 @@ use crate::store::backend::rows::TimeRow;
 use crate::store::backend::traits::{ClaimOps, MessageOps};
 use crate::store::schema::processed_event_payload;
 use crate::store::types::{
-    ClaimResults, EventKey, Frame, Hash, KnownClaim, NewClaim, NewPayload, StoredClaim,
+    ClaimResults, EventKey, Hash, KnownClaim, NewClaim, NewPayload, StoredClaim, TxContext,
 };
 
 impl ClaimOps for PgConnection {
-    fn claim(&mut self, claims: &[NewClaim<'_>], _: &Frame) -> QueryResult<ClaimResults> {
+    fn claim(&mut self, claims: &[NewClaim<'_>], _: &TxContext) -> QueryResult<ClaimResults> {
         let keys: HashMap<Hash, EventKey> =
             claims.iter().map(|claim| (claim.key.bytes, claim.key)).collect();
         let mut insert = InsertClaims::of(claims);
@@ -38,7 +38,7 @@ impl ClaimOps for PgConnection {
         let found: Vec<(Uuid, Uuid, Option<NaiveDateTime>)> =
             SelectClaims { keys: rest }.load(self)?;
         let known = found.into_iter().map(|(key, digest, event_time)| {
-            (keys[&key.0], KnownClaim { digest: digest.0, event_time, is_unclear: false })
+            (keys[&key.0], KnownClaim { digest: digest.0, event_time, is_in_doubt: false })
         });
         Ok(ClaimResults { fresh, known: known.collect() })
     }
@@ -57,7 +57,7 @@ impl ClaimOps for PgConnection {
             claim: KnownClaim {
                 digest: row.digest.0,
                 event_time: row.event_time,
-                is_unclear: false,
+                is_in_doubt: false,
             },
             event_type: unescape(row.event_type),
             message_id: unescape(row.message_id),
@@ -71,7 +71,7 @@ impl ClaimOps for PgConnection {
         &mut self,
         key: &EventKey,
         until: NaiveDateTime,
-        _: &Frame,
+        _: &TxContext,
     ) -> QueryResult<usize> {
         diesel::sql_query("DELETE FROM processed_event WHERE event_key = $1 AND processed_at <= $2")
             .bind::<SqlUuid, _>(Uuid(key.bytes))

@@ -3,7 +3,7 @@ use std::path::Path;
 use diesel::prelude::*;
 
 use crate::sql::Dialect;
-use crate::store::backend::info::Kind;
+use crate::store::backend::info::BackendInfo;
 
 /// Defaults that detect an unresponsive server within 30 seconds. The URL can override them.
 const DEFAULT_TIMEOUTS: &[(&str, u32)] = &[
@@ -14,7 +14,7 @@ const DEFAULT_TIMEOUTS: &[(&str, u32)] = &[
     ("tcp_user_timeout", 30_000),
 ];
 
-pub const KIND: Kind = Kind {
+pub const KIND: BackendInfo = BackendInfo {
     feature: "postgres",
     dialect: Dialect::Postgres,
     has_time_types: true,

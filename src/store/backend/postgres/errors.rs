@@ -28,22 +28,22 @@ pub const NO_PARTITION: &str = "HPX04";
 /// See appendix A of the PostgreSQL manual. An error without a SQLSTATE comes from the client
 /// library, and means that the server was unreachable.
 pub fn classify_sqlstate(state: Option<&str>) -> ErrorClass {
-    let Some(state) = state else { return ErrorClass::Lost };
+    let Some(state) = state else { return ErrorClass::ConnectionLost };
     match state {
         // The missing parent row may arrive later, or the conflicting row may be deleted.
-        "23503" | "23505" | "23P01" => ErrorClass::Later,
+        "23503" | "23505" | "23P01" => ErrorClass::Transient,
         // A serialization failure, deadlock or lock timeout.
         "40001" | "40P01" | "55P03" => ErrorClass::Contended,
         // The server is a read-only standby.
-        "25006" => ErrorClass::Down,
+        "25006" => ErrorClass::Unavailable,
         _ => match &state[..2] {
             // A value does not fit, or a check is violated.
-            "22" | "23" => ErrorClass::Never,
+            "22" | "23" => ErrorClass::Permanent,
             // A connection failure or server shutdown. 57014 is only a cancelled statement.
-            "08" | "57" if state != "57014" => ErrorClass::Lost,
+            "08" | "57" if state != "57014" => ErrorClass::ConnectionLost,
             // Failed authorization, insufficient resources or a system error.
-            "28" | "53" | "58" => ErrorClass::Down,
-            _ => ErrorClass::Later,
+            "28" | "53" | "58" => ErrorClass::Unavailable,
+            _ => ErrorClass::Transient,
         },
     }
 }

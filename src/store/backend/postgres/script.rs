@@ -18,8 +18,8 @@ use super::types;
 use crate::sql::{Statement, Verb};
 use crate::store::backend::bound::Bound;
 use crate::store::backend::rows::TextRow;
-use crate::store::backend::script::{Failure, Plan, ScriptOps, Shown, Step, StepValues};
-use crate::store::types::{Target, Value};
+use crate::store::backend::script::{Failure, Plan, ScriptOps, StatementOutput, Step, StepValues};
+use crate::store::types::{ParameterTarget, Value};
 
 impl ScriptOps for PgConnection {
     fn plan(&mut self, steps: &[Step]) -> QueryResult<Plan> {
@@ -40,12 +40,12 @@ impl ScriptOps for PgConnection {
         }
     }
 
-    fn show(
+    fn dry_run(
         &mut self,
         statement: &Statement,
-        targets: &[Target],
+        targets: &[ParameterTarget],
         values: &[Value<'_>],
-    ) -> QueryResult<Shown> {
+    ) -> QueryResult<StatementOutput> {
         let sql =
             statement.sql_by_position(|index| literal(&values[index], &targets[index].sql_type));
         // WITH and MERGE statements cannot always be wrapped in a CTE to return their rows.
@@ -56,19 +56,22 @@ impl ScriptOps for PgConnection {
             (Verb::Change, true) if is_plain => format!("({sql}\n)"),
             _ => {
                 let changed = diesel::sql_query(sql).execute(self)?;
-                return Ok(Shown { changed, rows: Vec::new() });
+                return Ok(StatementOutput { changed, rows: Vec::new() });
             }
         };
         let sql =
             format!("WITH hapax AS {shown} SELECT to_jsonb(hapax)::text AS sentence FROM hapax");
         let rows: Vec<TextRow> = diesel::sql_query(sql).load(self)?;
-        Ok(Shown { changed: rows.len(), rows: rows.into_iter().map(|row| row.text).collect() })
+        Ok(StatementOutput {
+            changed: rows.len(),
+            rows: rows.into_iter().map(|row| row.text).collect(),
+        })
     }
 
-    fn bodies(
+    fn query_bodies(
         &mut self,
         statement: &Statement,
-        targets: &[Target],
+        targets: &[ParameterTarget],
         values: &[Value<'_>],
     ) -> QueryResult<Vec<String>> {
         let sql =
@@ -78,7 +81,11 @@ impl ScriptOps for PgConnection {
         Ok(rows.into_iter().map(|row| row.text).collect())
     }
 
-    fn run_over(&mut self, statement: &Statement, batch: &Value<'_>) -> QueryResult<usize> {
+    fn execute_for_batch(
+        &mut self,
+        statement: &Statement,
+        batch: &Value<'_>,
+    ) -> QueryResult<usize> {
         Bound::new(statement, std::iter::repeat(batch)).execute(self)
     }
 }

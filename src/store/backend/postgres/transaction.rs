@@ -7,7 +7,7 @@ use super::time;
 use crate::event::Zone;
 use crate::store::backend::rows::BoolRow;
 use crate::store::backend::traits::TransactionOps;
-use crate::store::types::{ErrorClass, Frame, NotCommitted};
+use crate::store::types::{ErrorClass, NotCommitted, TxContext};
 
 /// Clears the settings, temporary tables and locks left by earlier events. Each transaction then
 /// sets what it needs, because server and role defaults vary.
@@ -62,7 +62,7 @@ impl TransactionOps for PgConnection {
         &mut self,
         session_state: &mut String,
         zone: &str,
-        context: &Frame,
+        context: &TxContext,
     ) -> QueryResult<()> {
         let begun = AnsiTransactionManager::begin_transaction_sql(
             self,
@@ -92,7 +92,7 @@ impl TransactionOps for PgConnection {
     }
 
     /// A session-level SET survives only if its transaction commits.
-    fn was_committed(&mut self, context: &Frame) -> bool {
+    fn was_committed(&mut self, context: &TxContext) -> bool {
         let number = context.number;
         let query = diesel::sql_query(format!(
             "SELECT current_setting('hapax.committed', true) IS NOT DISTINCT FROM '{number}' AS yes"
@@ -102,7 +102,7 @@ impl TransactionOps for PgConnection {
 
     /// In an aborted transaction, COMMIT rolls back but reports success. The query before it fails
     /// instead, which exposes that case.
-    fn commit(&mut self, _: &str, context: &Frame) -> QueryResult<()> {
+    fn commit(&mut self, _: &str, context: &TxContext) -> QueryResult<()> {
         let changed = context
             .condition
             .as_ref()
@@ -112,12 +112,12 @@ impl TransactionOps for PgConnection {
             changed.unwrap_or_default()
         );
         self.batch_execute(&commit).map_err(|error| match sqlstate(&error).as_deref() {
-            Some("25P02") => NotCommitted::Swallowed.into_error(),
+            Some("25P02") => NotCommitted::ErrorIgnored.into_error(),
             Some("22P02") if error.to_string().contains(RULES_CHANGED) => {
-                NotCommitted::RulesChanged.into_error()
+                NotCommitted::RetentionChanged.into_error()
             }
             Some("22P02") if error.to_string().contains(ENDED) => {
-                NotCommitted::EndedWithin.into_error()
+                NotCommitted::EndedByApplier.into_error()
             }
             _ => error,
         })
@@ -127,19 +127,21 @@ impl TransactionOps for PgConnection {
         time::zone_setting(self, zone)
     }
 
-    fn class_of(&mut self, error: &Error) -> ErrorClass {
+    fn classify(&mut self, error: &Error) -> ErrorClass {
         if is_unknown_statement(error) {
             self.set_prepared_statement_cache_size(CacheSize::Disabled);
         }
         match error {
             Error::DatabaseError(DatabaseErrorKind::ClosedConnection, _)
-            | Error::DatabaseError(DatabaseErrorKind::UnableToSendCommand, _) => ErrorClass::Lost,
+            | Error::DatabaseError(DatabaseErrorKind::UnableToSendCommand, _) => {
+                ErrorClass::ConnectionLost
+            }
             _ => classify_sqlstate(sqlstate(error).as_deref()),
         }
     }
 }
 
-fn begin_sql(session_state: &str, zone: &str, context: &Frame) -> String {
+fn begin_sql(session_state: &str, zone: &str, context: &TxContext) -> String {
     let millis = context.statement_timeout.as_millis();
     let lock_millis =
         if context.claims.len() > 1 { BATCH_LOCK_TIMEOUT_MILLIS } else { LOCK_TIMEOUT_MILLIS };

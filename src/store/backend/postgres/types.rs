@@ -9,7 +9,7 @@ use super::errors::sqlstate;
 use super::literal::quoted;
 use crate::sql::{Destination, Role, Statement, Table, Use, Verb};
 use crate::store::backend::catalog::{Catalog, CatalogColumn};
-use crate::store::types::{ColumnType, Target, TimeType};
+use crate::store::types::{ColumnType, ParameterTarget, TimeType};
 
 /// A value for a domain is bound as the base type, because a cast to the domain would truncate
 /// text.
@@ -43,10 +43,10 @@ struct Inferred {
 pub fn targets(
     connection: &mut PgConnection,
     statement: &Statement,
-) -> QueryResult<(Vec<Target>, String)> {
+) -> QueryResult<(Vec<ParameterTarget>, String)> {
     if statement.verb() == Verb::Call {
         // A call cannot be prepared, so its values are untyped literals.
-        return Ok((statement.named().map(|_| target("")).collect(), String::new()));
+        return Ok((statement.parameter_names().map(|_| target("")).collect(), String::new()));
     }
     let Inferred { mut types, mut guard } = infer(connection, statement)?;
     let (mut catalog, mut targets) = (Catalog::default(), Vec::new());
@@ -102,7 +102,7 @@ fn infer_with(
 ) -> QueryResult<Inferred> {
     let numbers = placeholders(statement, |index| is_separate(index).then_some(index));
     let sql = statement.sql_by_position(|index| format!("${}", numbers[index] + 1));
-    let found = prepare(connection, if statement.is_of_batch() { "(jsonb)" } else { "" }, &sql)?;
+    let found = prepare(connection, if statement.uses_batch() { "(jsonb)" } else { "" }, &sql)?;
     if numbers.is_empty() {
         return Ok(Inferred { types: Vec::new(), guard: String::new() });
     }
@@ -131,7 +131,7 @@ pub fn placeholders<K: PartialEq>(statement: &Statement, key: impl Fn(usize) -> 
             seen.len() - 1
         })
     };
-    statement.named().enumerate().map(number).collect()
+    statement.parameter_names().enumerate().map(number).collect()
 }
 
 fn prepare(connection: &mut PgConnection, given: &str, sql: &str) -> QueryResult<ParameterTypes> {
@@ -202,7 +202,11 @@ fn better_type(
 }
 
 /// Adds what the type of a parameter does not show: the limits of its column.
-fn with_limits(mut target: Target, used: &Use, column: Option<&CatalogColumn>) -> Target {
+fn with_limits(
+    mut target: ParameterTarget,
+    used: &Use,
+    column: Option<&CatalogColumn>,
+) -> ParameterTarget {
     target.is_operand =
         target.column_type.is_numeric() && matches!(used.role, Role::Term | Role::Factor);
     if target.column_type == ColumnType::Json
@@ -258,8 +262,8 @@ THEN {TYPE_CHANGED}; END IF;\n"
     )
 }
 
-fn target(sql_type: &str) -> Target {
-    Target::new(column_type(sql_type), sql_type)
+fn target(sql_type: &str) -> ParameterTarget {
+    ParameterTarget::new(column_type(sql_type), sql_type)
 }
 
 fn column_type(sql_type: &str) -> ColumnType {

@@ -6,7 +6,7 @@ use crate::store::backend::rows::hash;
 use crate::store::backend::traits::ClaimOps;
 use crate::store::schema::processed_event_payload;
 use crate::store::types::{
-    ClaimResults, EventKey, Frame, KnownClaim, NewClaim, NewPayload, StoredClaim,
+    ClaimResults, EventKey, KnownClaim, NewClaim, NewPayload, StoredClaim, TxContext,
 };
 
 diesel::table! {
@@ -26,7 +26,7 @@ use processed_event as p;
 
 impl ClaimOps for SqliteConnection {
     /// Uses one statement per row, because SQLite has no network round trips.
-    fn claim(&mut self, claims: &[NewClaim<'_>], _: &Frame) -> QueryResult<ClaimResults> {
+    fn claim(&mut self, claims: &[NewClaim<'_>], _: &TxContext) -> QueryResult<ClaimResults> {
         let now = Utc::now().naive_utc();
         let mut claimed = ClaimResults::default();
         for claim in claims {
@@ -80,7 +80,7 @@ impl ClaimOps for SqliteConnection {
         &mut self,
         key: &EventKey,
         until: NaiveDateTime,
-        _: &Frame,
+        _: &TxContext,
     ) -> QueryResult<usize> {
         let claim = p::table.filter(p::event_key.eq(key.bytes.as_slice()));
         diesel::delete(claim.filter(p::processed_at.le(micros(until)))).execute(self)
@@ -139,7 +139,7 @@ fn known(digest: &[u8], event_time: Option<i64>) -> QueryResult<KnownClaim> {
     Ok(KnownClaim {
         digest: hash(digest)?,
         event_time: event_time.and_then(time),
-        is_unclear: false,
+        is_in_doubt: false,
     })
 }
 

@@ -2,12 +2,12 @@ use diesel::connection::SimpleConnection;
 use diesel::prelude::*;
 
 use crate::sql::Dialect;
-use crate::store::backend::info::Kind;
+use crate::store::backend::info::BackendInfo;
 
 /// How long to wait for another process's write lock. The pool serializes this process's writes.
 const BUSY_TIMEOUT_MILLIS: u32 = 5_000;
 
-pub const KIND: Kind = Kind {
+pub const KIND: BackendInfo = BackendInfo {
     feature: "sqlite",
     dialect: Dialect::Sqlite,
     has_time_types: false,

@@ -10,8 +10,8 @@ use diesel::sqlite::Sqlite;
 use crate::sql::Statement;
 use crate::store::backend::bound::Bound;
 use crate::store::backend::rows::{NumberRow, TextRow};
-use crate::store::backend::script::{Failure, Plan, ScriptOps, Shown, Step, StepValues};
-use crate::store::types::{TIME_FORMAT, Target, Value, is_double};
+use crate::store::backend::script::{Failure, Plan, ScriptOps, StatementOutput, Step, StepValues};
+use crate::store::types::{ParameterTarget, TIME_FORMAT, Value, is_double};
 
 impl ScriptOps for SqliteConnection {
     fn plan(&mut self, steps: &[Step]) -> QueryResult<Plan> {
@@ -64,26 +64,30 @@ impl ScriptOps for SqliteConnection {
         Ok(failures)
     }
 
-    fn show(
+    fn dry_run(
         &mut self,
         statement: &Statement,
-        _: &[Target],
+        _: &[ParameterTarget],
         values: &[Value<'_>],
-    ) -> QueryResult<Shown> {
-        Ok(Shown { changed: execute(self, statement, values)?, rows: Vec::new() })
+    ) -> QueryResult<StatementOutput> {
+        Ok(StatementOutput { changed: execute(self, statement, values)?, rows: Vec::new() })
     }
 
-    fn bodies(
+    fn query_bodies(
         &mut self,
         statement: &Statement,
-        _: &[Target],
+        _: &[ParameterTarget],
         values: &[Value<'_>],
     ) -> QueryResult<Vec<String>> {
         let rows: Vec<TextRow> = Bodies(Bound::new(statement, values)).load(self)?;
         Ok(rows.into_iter().map(|row| row.text).collect())
     }
 
-    fn run_over(&mut self, statement: &Statement, batch: &Value<'_>) -> QueryResult<usize> {
+    fn execute_for_batch(
+        &mut self,
+        statement: &Statement,
+        batch: &Value<'_>,
+    ) -> QueryResult<usize> {
         Bound::new(statement, std::iter::repeat(batch)).execute(self)
     }
 }

@@ -4,7 +4,7 @@ use diesel::result::{DatabaseErrorKind, Error};
 
 use crate::store::backend::rows::NumberRow;
 use crate::store::backend::traits::TransactionOps;
-use crate::store::types::{ErrorClass, Frame, NotCommitted};
+use crate::store::types::{ErrorClass, NotCommitted, TxContext};
 
 impl TransactionOps for SqliteConnection {
     /// Records the file's identity. If a backup is moved over the file, writes through this
@@ -15,14 +15,19 @@ impl TransactionOps for SqliteConnection {
 
     fn verify(&mut self, session_state: &str) -> QueryResult<()> {
         let (id, path) = session_state.split_once(' ').unwrap_or(("", session_state));
-        if file_id(path) == id { Ok(()) } else { Err(NotCommitted::Moved.into_error()) }
+        if file_id(path) == id { Ok(()) } else { Err(NotCommitted::FileReplaced.into_error()) }
     }
 
     /// Takes the write lock immediately, because upgrading a read transaction fails after a
     /// concurrent write. The savepoint shows later whether this transaction is still open.
-    fn begin(&mut self, session_state: &mut String, _: &str, context: &Frame) -> QueryResult<()> {
+    fn begin(
+        &mut self,
+        session_state: &mut String,
+        _: &str,
+        context: &TxContext,
+    ) -> QueryResult<()> {
         self.verify(session_state)?;
-        let begin = if context.only_reads { "BEGIN" } else { "BEGIN IMMEDIATE" };
+        let begin = if context.read_only { "BEGIN" } else { "BEGIN IMMEDIATE" };
         AnsiTransactionManager::begin_transaction_sql(self, &format!("{begin}; SAVEPOINT hapax"))
     }
 
@@ -31,14 +36,14 @@ impl TransactionOps for SqliteConnection {
     }
 
     /// Checks the file's identity after the commit, before any message is acknowledged.
-    fn commit(&mut self, session_state: &str, context: &Frame) -> QueryResult<()> {
+    fn commit(&mut self, session_state: &str, context: &TxContext) -> QueryResult<()> {
         if let Some(condition) = &context.condition {
             let found: Option<NumberRow> =
                 diesel::sql_query(format!("SELECT count(*) AS number FROM ({condition})"))
                     .get_result(self)
                     .optional()?;
             if found.is_none_or(|row| row.number == 0) {
-                return Err(NotCommitted::RulesChanged.into_error());
+                return Err(NotCommitted::RetentionChanged.into_error());
             }
         }
         <AnsiTransactionManager as diesel::connection::TransactionManager<Self>>::commit_transaction(
@@ -47,14 +52,14 @@ impl TransactionOps for SqliteConnection {
         self.verify(session_state)
     }
 
-    fn class_of(&mut self, error: &Error) -> ErrorClass {
-        let Error::DatabaseError(kind, information) = error else { return ErrorClass::Later };
+    fn classify(&mut self, error: &Error) -> ErrorClass {
+        let Error::DatabaseError(kind, information) = error else { return ErrorClass::Transient };
         match kind {
             DatabaseErrorKind::NotNullViolation | DatabaseErrorKind::CheckViolation => {
-                ErrorClass::Never
+                ErrorClass::Permanent
             }
             DatabaseErrorKind::UniqueViolation | DatabaseErrorKind::ForeignKeyViolation => {
-                ErrorClass::Later
+                ErrorClass::Transient
             }
             _ => classify_message(information.message()),
         }
@@ -76,13 +81,13 @@ fn classify_message(text: &str) -> ErrorClass {
         | "unable to open database file"
         | "attempt to write a readonly database"
         | "database disk image is malformed"
-        | "file is not a database" => ErrorClass::Down,
+        | "file is not a database" => ErrorClass::Unavailable,
         // Type errors for row ids and STRICT tables.
-        "datatype mismatch" => ErrorClass::Never,
+        "datatype mismatch" => ErrorClass::Permanent,
         text if text.starts_with("cannot store ") && text.contains(" value in ") => {
-            ErrorClass::Never
+            ErrorClass::Permanent
         }
-        _ => ErrorClass::Later,
+        _ => ErrorClass::Transient,
     }
 }
 
@@ -93,11 +98,11 @@ mod tests {
     #[test]
     fn only_exact_sqlite_messages_count_as_an_outage() {
         for (text, expected) in [
-            ("database is locked", ErrorClass::Later),
-            ("disk I/O error", ErrorClass::Down),
-            ("no such table: account", ErrorClass::Later),
-            ("the disk is full", ErrorClass::Later),
-            ("order 7: disk I/O error", ErrorClass::Later),
+            ("database is locked", ErrorClass::Transient),
+            ("disk I/O error", ErrorClass::Unavailable),
+            ("no such table: account", ErrorClass::Transient),
+            ("the disk is full", ErrorClass::Transient),
+            ("order 7: disk I/O error", ErrorClass::Transient),
         ] {
             assert_eq!(classify_message(text), expected, "{text}");
         }

@@ -6,7 +6,7 @@ use diesel::sql_types::Text;
 
 use crate::sql::Statement;
 use crate::store::backend::catalog::{self, Catalog, CatalogColumn};
-use crate::store::types::{ColumnType, Target, TimeType};
+use crate::store::types::{ColumnType, ParameterTarget, TimeType};
 
 const COLUMNS: &str = "SELECT name, lower(type) AS sql_type, NULL AS collation_name
     FROM pragma_table_info(?) ORDER BY cid";
@@ -14,15 +14,16 @@ const COLUMNS: &str = "SELECT name, lower(type) AS sql_type, NULL AS collation_n
 pub fn targets(
     connection: &mut SqliteConnection,
     statement: &Statement,
-) -> QueryResult<Vec<Target>> {
+) -> QueryResult<Vec<ParameterTarget>> {
     let mut catalog = Catalog::default();
     let targets = statement.uses().iter().map(|used| {
-        let Some(used) = used else { return Ok(Target::default()) };
+        let Some(used) = used else { return Ok(ParameterTarget::default()) };
         let column = catalog.column(&used.destination, |table, _| {
             diesel::sql_query(COLUMNS).bind::<Text, _>(&table.name).load(connection)
         })?;
-        let column = column.map(|(_, column)| Target::new(column_type(&column), &column.sql_type));
-        let column = Target { allows_zero_date: true, ..column.unwrap_or_default() };
+        let column =
+            column.map(|(_, column)| ParameterTarget::new(column_type(&column), &column.sql_type));
+        let column = ParameterTarget { allows_zero_date: true, ..column.unwrap_or_default() };
         Ok(catalog::target(used, column, false))
     });
     targets.collect()
