@@ -3,10 +3,11 @@
 use std::hint::black_box;
 
 use criterion::{BatchSize, Criterion, Throughput, criterion_group, criterion_main};
-use hapax::cmq::signature::{SignatureMethod, Target, sign};
-use hapax::cmq::{MAX_BATCH_MESSAGES, Parameters, response};
 use hapax::emulator::queue::{Attributes, Queue};
-use hapax::event::{Digest, Envelope, json};
+use hapax::event::Envelope;
+use hapax::internals::cmq::signature::{SignatureMethod, Target, sign};
+use hapax::internals::cmq::{MAX_BATCH_MESSAGES, Parameters, response};
+use hapax::internals::event::{Digest, json};
 
 const BODY_BYTES: [usize; 2] = [200, 10_000];
 

@@ -1,7 +1,7 @@
-//! *hapax* (Greek: once) takes business events from TDMQ for CMQ queues into a SQL database, each of
-//! them once, however often it is delivered.
+//! hapax (Greek for "once") applies business events from TDMQ for CMQ to a SQL database exactly
+//! once, however often the queue delivers them.
 //!
-//! A service of your own is a function for each event type:
+//! To write appliers in Rust, register one function for each event type:
 //!
 //! ```no_run
 //! use diesel::prelude::*;
@@ -32,50 +32,53 @@
 //! }
 //! ```
 //!
-//! The program needs `diesel = { version = "2.4", default-features = false }`: another version of it has other types.
-//! `hapax new NAME` writes such a program.
+//! Depend on `diesel = { version = "2.4", default-features = false }`, because the types of other
+//! versions are incompatible. `hapax new NAME` generates such a project.
 //!
-//! It does all that the `hapax` binary does (`run`, `check`, `held retry` …), with these functions besides
-//! what its configuration declares. [`test`](mod@test) has what its tests need, and [`Service::start`] runs within a program of
-//! another kind.
-//!
-//! All else that is public is for hapax's own tests, and may change at any time.
+//! The program has all commands of the `hapax` binary, and runs these functions alongside the
+//! appliers in its configuration. Use the [`test`](mod@test) module to test the functions, and
+//! [`Service::start`] to embed hapax in another application.
 
-#![warn(missing_docs)]
+#![cfg_attr(not(feature = "internals"), warn(missing_docs))]
+// Many internal items are used only by the CLI. Builds with the CLI report unused code.
+#![cfg_attr(not(feature = "cli"), allow(dead_code, unused_imports))]
 
-#[doc(hidden)]
-pub mod actors;
+mod actors;
 mod admin;
-#[doc(hidden)]
-pub mod applier;
 #[cfg(feature = "cli")]
 mod cli;
+mod executor;
+#[cfg(feature = "cli")]
+mod input;
+mod ops;
+mod outcome;
+mod scheduler;
+mod service;
+mod sql;
+mod support;
+mod telemetry;
+pub mod test;
+
+// These modules export only the types that the documented API exposes, under their released paths.
+#[doc(hidden)]
+pub mod applier;
 #[doc(hidden)]
 pub mod cmq;
 #[doc(hidden)]
 pub mod config;
-#[cfg(feature = "emulator")]
-#[doc(hidden)]
-pub mod emulator;
 #[doc(hidden)]
 pub mod event;
 #[doc(hidden)]
-pub mod executor;
-mod input;
-mod ops;
-#[doc(hidden)]
 pub mod outbox;
-mod outcome;
-#[doc(hidden)]
-pub mod scheduler;
-mod service;
-#[doc(hidden)]
-pub mod sql;
 #[doc(hidden)]
 pub mod store;
-mod support;
-mod telemetry;
-pub mod test;
+
+#[cfg(feature = "emulator")]
+#[doc(hidden)]
+pub mod emulator;
+#[cfg(feature = "internals")]
+#[doc(hidden)]
+pub mod internals;
 
 pub use applier::{Applier, Error, Event, Tx};
 #[cfg(feature = "cli")]

@@ -1,6 +1,7 @@
 //! Helpers shared by the subcommands.
 
-use hapax::cmq::{Client, Credentials, Endpoint};
+use hapax::cmq::{Credentials, Endpoint};
+use hapax::internals::cmq::Client;
 
 diesel::table! {
     account (id) {

@@ -1,6 +1,6 @@
 //! Parsing a CMQ response never panics, and parsed messages survive a serialization round trip.
 
-use hapax::cmq::response;
+use hapax::internals::cmq::response;
 
 pub fn answer(bytes: &[u8]) {
     let done = response::done(bytes);

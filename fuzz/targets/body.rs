@@ -2,9 +2,9 @@
 
 use std::sync::LazyLock;
 
-use hapax::event::{
-    Content, Envelope, EventTimeSource, MAX_ELEMENTS, MAX_EVENT_ID_BYTES, MAX_EVENT_TYPE_BYTES,
-    Part,
+use hapax::event::{Envelope, EventTimeSource};
+use hapax::internals::event::{
+    Content, MAX_ELEMENTS, MAX_EVENT_ID_BYTES, MAX_EVENT_TYPE_BYTES, Part,
 };
 
 const TIME_SOURCES: [EventTimeSource; 4] = [

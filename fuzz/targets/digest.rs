@@ -3,8 +3,8 @@
 
 use std::collections::BTreeMap;
 
-use hapax::event::Digest;
-use hapax::event::json::{self, Json, Node};
+use hapax::internals::event::Digest;
+use hapax::internals::event::json::{self, Json, Node};
 
 /// A JSON value that is compared without using hapax's canonical form.
 #[derive(PartialEq, Eq)]

@@ -29,7 +29,6 @@ mod sync;
 mod unsettled;
 mod wiring;
 
-pub use messages::RouterStatus;
 pub use purger::{Purge, Purged};
 pub use supervisor::{ActorState, ActorStatus, InjectedFault, SupervisorHandle};
 pub use unsettled::UnsettledMessages;

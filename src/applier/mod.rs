@@ -15,9 +15,11 @@ mod rejection;
 mod time;
 
 pub use api::{Applier, Tx};
-pub use declared::{DeclaredApplier, DeclaredApplierError, DeclaredApplierSpec, DryRunReport};
+pub(crate) use declared::DryRunReport;
+pub use declared::{DeclaredApplier, DeclaredApplierError, DeclaredApplierSpec};
 pub(crate) use error::Cause;
 pub use error::Error;
-pub use event::{Event, RawEvent};
-pub use parameter::METADATA_PARAMETERS;
-pub use registry::{AnyApplier, Registry};
+pub use event::Event;
+pub(crate) use event::RawEvent;
+pub(crate) use parameter::METADATA_PARAMETERS;
+pub(crate) use registry::{AnyApplier, Registry};

@@ -55,7 +55,7 @@ pub fn apply_again(service: &Service, file: &Path, args: &ApplyAgainArgs) -> Res
     match ops.reapply(id, payload, *differs, operator, Some(record.reapplications.len()))? {
         ReapplyOutcome::Applied => println!("applied"),
         ReapplyOutcome::AlreadyReapplied => {
-            println!("the event was already reapplied with this note; skipped")
+            println!("the event was already reapplied with this note; skipped");
         }
         ReapplyOutcome::Refused(reason) => {
             return Err(format!("nothing was changed: {reason}").into());

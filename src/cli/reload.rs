@@ -137,7 +137,7 @@ impl Reloader {
 }
 
 fn hash_of_file(file: &Path) -> Option<u64> {
-    crate::input::read_text(file).ok().map(|text| hash_of(text.as_bytes()))
+    crate::support::file::read_text(file).ok().map(|text| hash_of(text.as_bytes()))
 }
 
 /// Uses a detached thread, because reading a secret from a pipe can block forever.

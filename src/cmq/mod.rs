@@ -3,25 +3,27 @@
 //! Message bodies are opaque here. The `event` module decodes them.
 
 mod body;
-mod client;
+pub(crate) mod client;
 mod credentials;
 mod entry;
 mod error;
-mod parameters;
-mod protocol;
+pub(crate) mod parameters;
+pub(crate) mod protocol;
 mod provider;
-pub mod response;
-pub mod signature;
+pub(crate) mod response;
+pub(crate) mod signature;
 
-pub use body::body_to_json;
-pub use client::{Client, Endpoint, EndpointError};
+pub(crate) use body::body_to_json;
+pub(crate) use client::Client;
+pub use client::{Endpoint, EndpointError};
 pub use credentials::{Credentials, CredentialsError};
 #[cfg(test)]
-pub use error::known_codes;
+pub(crate) use error::known_codes;
 pub use error::{CmqError, ErrorClass};
-pub use parameters::{ArrayError, Parameters};
-pub use protocol::{
+pub(crate) use parameters::{ArrayError, Parameters};
+pub(crate) use protocol::{
     ApiErrorCode, DEFAULT_PATH, DeleteFailure, MAX_BATCH_MESSAGES, MAX_MESSAGE_BYTES,
-    MAX_NAME_BYTES, MAX_POLLING_WAIT_SECONDS, Message, is_valid_name,
+    MAX_POLLING_WAIT_SECONDS, Message, is_valid_name,
 };
-pub use provider::{CredentialProvider, CredentialSource, ProviderError};
+pub(crate) use provider::CredentialProvider;
+pub use provider::{CredentialSource, ProviderError};

@@ -199,8 +199,8 @@ impl CredentialSource {
             Self::File(file) => {
                 let refuse =
                     |reason| ProviderError(format!("the file {}: {reason}", file.display()));
-                let text =
-                    crate::input::read_text(file).map_err(|error| refuse(error.to_string()))?;
+                let text = crate::support::file::read_text(file)
+                    .map_err(|error| refuse(error.to_string()))?;
                 let FileFormat { secret_id, secret_key, token, expires_at } =
                     parse(text.as_bytes()).map_err(refuse)?;
                 Ok(Current::new(Credentials::new(secret_id, secret_key, token), expires_at))

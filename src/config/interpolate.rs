@@ -35,7 +35,7 @@ pub fn interpolate(
                 break;
             };
             let found = match name.strip_prefix("file:") {
-                Some(path) => crate::input::read_text(path)
+                Some(path) => crate::support::file::read_text(path)
                     .inspect(|text| files.push((path.into(), hash_of(text.as_bytes()))))
                     .map_err(|error| format!("the file {path} cannot be read: {error}")),
                 None => variable(name).ok_or_else(|| {

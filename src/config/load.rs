@@ -17,7 +17,7 @@ impl Config {
     /// The file is unreadable or invalid. The error lists each problem with its line and key.
     pub fn load(file: impl AsRef<Path>) -> Result<Self, ConfigError> {
         let file = file.as_ref();
-        let text = crate::input::read_text(file).map_err(|error| {
+        let text = crate::support::file::read_text(file).map_err(|error| {
             let reason = format!(
                 "cannot read the file: {error}; choose another with --config, or run `hapax dev` \
                  to create one"

@@ -14,7 +14,7 @@ mod sections;
 mod validate;
 
 pub use error::{ConfigError, Places, Problem};
-pub use interpolate::hash_of;
+pub(crate) use interpolate::hash_of;
 pub use model::Config;
 pub use sections::{
     Admin, Database, Held, Log, LogFormat, Payloads, Queue, Retention, Supervision, Traces,

@@ -51,12 +51,11 @@ impl ReceiveRequest {
             _ => return Ok(None),
         };
         let queue = queue_name(parameters)?.to_owned();
-        let limit = match batch {
-            true => {
-                required(parameters, "numOfMsg")?;
-                number(parameters, "numOfMsg", 1, 1..=MAX_BATCH_MESSAGES as u32)? as usize
-            }
-            false => 1,
+        let limit = if batch {
+            required(parameters, "numOfMsg")?;
+            number(parameters, "numOfMsg", 1, 1..=MAX_BATCH_MESSAGES as u32)? as usize
+        } else {
+            1
         };
         let default_wait = broker.queue(&queue)?.queue.attributes().polling_wait_seconds;
         let waits = 0..=MAX_POLLING_WAIT_SECONDS;
@@ -99,10 +98,13 @@ pub fn perform(
             broker.queue(queue_name(parameters)?)?;
             Ok(json!({ "addr": [address] }).into())
         }
-        "QueryTopicRoute" => match broker.has_topic(topic_name(parameters)?) {
-            true => Ok(json!({ "addr": [address] }).into()),
-            false => Err(BrokerError::NoSuchTopic.into()),
-        },
+        "QueryTopicRoute" => {
+            if broker.has_topic(topic_name(parameters)?) {
+                Ok(json!({ "addr": [address] }).into())
+            } else {
+                Err(BrokerError::NoSuchTopic.into())
+            }
+        }
         "CreateQueue" => create_queue(broker, now, parameters),
         "SetQueueAttributes" => set_attributes(broker, now, parameters),
         "GetQueueAttributes" => get_attributes(broker, now, parameters),
@@ -133,9 +135,10 @@ fn send(broker: &mut Broker, now: UnixMillis, parameters: &Parameters) -> Result
 /// Refuses a delay beyond the retention period, because the message would never be delivered.
 fn delay(broker: &mut Broker, queue: &str, parameters: &Parameters) -> Result<u32, ApiError> {
     let delay = number(parameters, "delaySeconds", 0, 0..=MAX_DELAY_SECONDS)?;
-    match delay > broker.queue(queue)?.queue.attributes().max_unacked_seconds {
-        true => Err(ApiError::parameters(10692, "delaySeconds exceeds the retention period")),
-        false => Ok(delay),
+    if delay > broker.queue(queue)?.queue.attributes().max_unacked_seconds {
+        Err(ApiError::parameters(10692, "delaySeconds exceeds the retention period"))
+    } else {
+        Ok(delay)
     }
 }
 
@@ -234,9 +237,10 @@ fn label<'a>(parameters: &'a Parameters, tags: &'a [&'a str]) -> Label<'a> {
 fn tags<'a>(parameters: &'a Parameters, name: &str) -> Result<Vec<&'a str>, ApiError> {
     let tags = optional_array(parameters, name)?;
     let is_too_long = |tag: &&str| tag.chars().count() > MAX_TAG_CHARACTERS;
-    match tags.len() > MAX_TAGS || tags.iter().any(is_too_long) {
-        true => Err(ApiError::out_of_range(name)),
-        false => Ok(tags),
+    if tags.len() > MAX_TAGS || tags.iter().any(is_too_long) {
+        Err(ApiError::out_of_range(name))
+    } else {
+        Ok(tags)
     }
 }
 
@@ -362,10 +366,7 @@ fn topic_name(parameters: &Parameters) -> Result<&str, ApiError> {
 
 fn name<'a>(parameters: &'a Parameters, key: &str) -> Result<&'a str, ApiError> {
     let name = required(parameters, key)?;
-    match is_valid_name(name) {
-        true => Ok(name),
-        false => Err(ApiError::out_of_range(key)),
-    }
+    if is_valid_name(name) { Ok(name) } else { Err(ApiError::out_of_range(key)) }
 }
 
 fn body(parameters: &Parameters) -> Result<&[u8], ApiError> {
@@ -384,10 +385,7 @@ fn number(
 ) -> Result<u32, ApiError> {
     let Some(text) = parameters.get(name) else { return Ok(default) };
     let number: u32 = text.parse().map_err(|_| wrong_type(name))?;
-    match range.contains(&number) {
-        true => Ok(number),
-        false => Err(ApiError::out_of_range(name)),
-    }
+    if range.contains(&number) { Ok(number) } else { Err(ApiError::out_of_range(name)) }
 }
 
 fn wrong_type(name: &str) -> ApiError {

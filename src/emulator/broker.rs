@@ -102,9 +102,10 @@ impl Broker {
             self.queues.insert(name.to_owned(), named);
         }
         let named = &self.queues[name];
-        match named.queue.attributes() == &attributes {
-            true => Ok(named),
-            false => Err(BrokerError::AlreadyExists("queue")),
+        if named.queue.attributes() == &attributes {
+            Ok(named)
+        } else {
+            Err(BrokerError::AlreadyExists("queue"))
         }
     }
 

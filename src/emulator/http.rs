@@ -280,9 +280,10 @@ fn authenticate(
         let target = Target { method: request.method().as_str(), host, path };
         signature::verify(target, parameters, credentials.secret_key())
     };
-    match is_signed_for(request.path()) || is_signed_for(DEFAULT_PATH) {
-        true => Ok(()),
-        false => Err(ApiError::authentication("invalid signature")),
+    if is_signed_for(request.path()) || is_signed_for(DEFAULT_PATH) {
+        Ok(())
+    } else {
+        Err(ApiError::authentication("invalid signature"))
     }
 }
 

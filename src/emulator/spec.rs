@@ -76,11 +76,12 @@ impl FromStr for TopicSpec {
 }
 
 fn checked_name(name: &str) -> Result<String, String> {
-    match is_valid_name(name) {
-        true => Ok(name.to_owned()),
-        false => Err(format!(
+    if is_valid_name(name) {
+        Ok(name.to_owned())
+    } else {
+        Err(format!(
             "invalid name {name:?}: use up to 64 letters, digits, - and _, starting with a letter"
-        )),
+        ))
     }
 }
 

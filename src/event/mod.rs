@@ -1,28 +1,30 @@
 //! Decodes message bodies into events, without I/O. Any input yields events or [`Malformed`].
 
 mod body;
-mod decoded;
-mod digest;
-mod envelope;
-pub mod json;
+pub(crate) mod decoded;
+pub(crate) mod digest;
+pub(crate) mod envelope;
+pub(crate) mod json;
 mod malformed;
 mod payload;
 mod pointer;
 mod time;
-mod timestamp;
+pub(crate) mod timestamp;
 mod trace;
 mod zone;
 
-pub use body::MAX_DECODED_BYTES;
-pub use decoded::{DecodedEvent, MAX_EVENT_ID_BYTES, MAX_EVENT_TYPE_BYTES};
+pub(crate) use decoded::{DecodedEvent, MAX_EVENT_TYPE_BYTES};
 pub(crate) use digest::canonical_number;
-pub use digest::{Digest, hex};
+pub(crate) use digest::{Digest, hex};
+pub use envelope::Envelope;
 pub(crate) use envelope::check_key;
-pub use envelope::{Content, Decoder, Element, Envelope, MAX_ELEMENTS, Part};
+pub(crate) use envelope::{Content, Decoder, Element, Part};
 pub use malformed::Malformed;
-pub use payload::Payload;
-pub use pointer::{Pointer, PointerError, child_pointer};
-pub use time::{EventTimeSource, parse_time};
-pub use timestamp::{TimeError, TimeFormat, Timestamp, read_time};
-pub use trace::{SpanIds, TraceParent, Tracing};
+pub(crate) use payload::Payload;
+pub(crate) use pointer::child_pointer;
+pub use pointer::{Pointer, PointerError};
+pub use time::EventTimeSource;
+pub(crate) use timestamp::{TimeError, TimeFormat, Timestamp, read_time};
+pub use trace::TraceParent;
+pub(crate) use trace::{SpanIds, Tracing};
 pub use zone::{Zone, ZoneError};

@@ -10,9 +10,10 @@ mod target;
 mod transport;
 mod writer;
 
-pub use budget::{MemoryPermit, TargetBudgets};
-pub use emissions::{Emissions, message_key};
-pub use message::{Outcome, Outgoing};
-pub use target::{LONGEST_LEASE, Place, Target};
-pub use transport::Transport;
-pub use writer::{OutboxBatch, OutboxWriter};
+pub(crate) use budget::{MemoryPermit, TargetBudgets};
+pub(crate) use emissions::{Emissions, message_key};
+pub(crate) use message::{Outcome, Outgoing};
+pub(crate) use target::LONGEST_LEASE;
+pub use target::{Place, Target};
+pub(crate) use transport::Transport;
+pub(crate) use writer::{OutboxBatch, OutboxWriter};

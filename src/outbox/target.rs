@@ -222,7 +222,7 @@ impl TargetTable {
 
 fn read_certificates(file: &std::path::Path) -> Result<Vec<Certificate>, String> {
     let invalid = |reason: String| format!("ca: {}: {reason}", file.display());
-    let pem = crate::input::read_bytes(file).map_err(|error| invalid(error.to_string()))?;
+    let pem = crate::support::file::read_bytes(file).map_err(|error| invalid(error.to_string()))?;
     match Certificate::from_pem_bundle(&pem) {
         Ok(certificates) if !certificates.is_empty() => Ok(certificates),
         _ => Err(invalid("the file contains no PEM certificate".into())),

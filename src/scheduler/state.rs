@@ -98,6 +98,7 @@ impl<B: Clone> Scheduler<B> {
     }
 
     /// When to call [`Self::next`] again if no input arrives first.
+    #[cfg(test)]
     pub fn wake_at(&self) -> Instant {
         self.next_tick
     }

@@ -25,4 +25,4 @@ pub use self::lexer::Dialect;
 pub use self::lint::lint;
 pub use self::routine::Routine;
 pub use self::schema::names_schema;
-pub use self::statement::{Piece, Statement, StatementError, Verb};
+pub use self::statement::{Piece, Statement, Verb};

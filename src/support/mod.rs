@@ -5,6 +5,7 @@ pub mod bounded;
 pub mod breaker;
 pub mod escape;
 pub mod failpoint;
+pub mod file;
 pub mod http;
 pub mod signals;
 pub mod urlencoded;

@@ -94,7 +94,7 @@ crate::on_each_database!(documented_columns_match_the_schema,);
 
 async fn documented_columns_match_the_schema(kind: Kind) {
     let database = Database::new(kind);
-    database.store().run_alone(hapax::store::migrate).unwrap().unwrap();
+    database.store().run_alone(hapax::internals::store::migrate).unwrap().unwrap();
     let columns = match kind {
         Kind::Sqlite => {
             "SELECT m.name || '.' || c.name AS value FROM sqlite_schema m, pragma_table_info(m.name) c

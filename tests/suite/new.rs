@@ -15,6 +15,7 @@ fn a_new_program_passes_its_tests_and_runs() {
     std::fs::copy("Cargo.lock", program.join("Cargo.lock")).unwrap();
     let ours = std::fs::read_to_string("Cargo.toml").unwrap();
     let tests_need = &ours[ours.find("[dev-dependencies]").unwrap()..ours.find("[[bin]]").unwrap()];
+    let tests_need = tests_need.replace("\nhapax =", "\n# hapax =");
     let manifest = program.join("Cargo.toml");
     let theirs = std::fs::read_to_string(&manifest).unwrap();
     std::fs::write(&manifest, format!("{theirs}\n{tests_need}")).unwrap();

@@ -236,7 +236,7 @@ impl Relay {
                         key,
                         lease,
                         delay: delta(pause),
-                        predecessor: predecessor,
+                        predecessor,
                         stops_at_dead: self.table.targets[*target].stops_at_dead,
                     });
                 }

@@ -86,7 +86,7 @@ fn drill_user_events(
 ) -> Result {
     let read = |file: &Path| {
         let to_failure = |error| Failure::usage(format!("{}: {error}", file.display()));
-        crate::input::read_text(file).map_err(to_failure)
+        crate::support::file::read_text(file).map_err(to_failure)
     };
     let (samples, schema) = (event_file::read_all(events)?, schema.map(read).transpose()?);
     let queues = config.queues_for(&service.registry(config)?);

@@ -269,7 +269,7 @@ fn bind_elements(path: &[String], array: &Array, aliases: &mut HashSet<String>) 
 mod tests {
     use super::*;
     use crate::event::Envelope;
-    use crate::store::BACKENDS;
+    use crate::store::connection::BACKENDS;
 
     /// Returns the statement, the proposed table, and the parameter specs followed by omitted
     /// fields.

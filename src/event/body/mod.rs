@@ -12,7 +12,7 @@ use std::borrow::Cow;
 
 pub use charset::Charset;
 pub use format::Format;
-pub use limit::{MAX_DECODED_BYTES, check_size};
+pub use limit::check_size;
 
 use super::malformed::Malformed;
 

@@ -1,4 +1,5 @@
 use super::*;
+use crate::sql::statement::StatementError;
 
 fn parameters(sql: &str, dialect: Dialect) -> Vec<String> {
     let statement = parse(sql, dialect);

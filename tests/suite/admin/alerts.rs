@@ -13,8 +13,8 @@ use crate::common::{
     send_all,
 };
 use hapax::RunningService;
-use hapax::actors::InjectedFault;
 use hapax::emulator::Emulator;
+use hapax::internals::actors::InjectedFault;
 
 /// The rules see each second as 30 s, because the slowest rule waits ten minutes.
 const SCRAPE_INTERVAL: Duration = Duration::from_secs(1);

@@ -7,7 +7,7 @@ use crate::common::{
 };
 use diesel::connection::SimpleConnection;
 use hapax::RunningService;
-use hapax::actors::InjectedFault;
+use hapax::internals::actors::InjectedFault;
 
 crate::on_each_database!(the_service_is_not_ready_while_no_event_can_be_applied);
 

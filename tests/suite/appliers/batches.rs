@@ -3,9 +3,10 @@
 use std::time::Duration;
 
 use diesel::{RunQueryDsl, sql_query};
-use hapax::event::{DecodedEvent as Received, Envelope};
-use hapax::executor::{BatchExecutor, Candidate, Verdict, apply_batch};
-use hapax::store::migrate;
+use hapax::event::Envelope;
+use hapax::internals::event::DecodedEvent as Received;
+use hapax::internals::executor::{BatchExecutor, Candidate, Verdict, apply_batch};
+use hapax::internals::store::migrate;
 use hapax::{Applier, Error, Event, Tx};
 use rand::Rng;
 

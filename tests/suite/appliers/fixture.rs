@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
-use hapax::event::{DecodedEvent as Received, Envelope};
-use hapax::executor::{BatchExecutor, Candidate, Verdict, apply_batch};
-use hapax::store::migrate;
+use hapax::event::Envelope;
+use hapax::internals::event::DecodedEvent as Received;
+use hapax::internals::executor::{BatchExecutor, Candidate, Verdict, apply_batch};
+use hapax::internals::store::migrate;
 
 use crate::common::{Database, config_text, number_series, parse_config};
 

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use hapax::event::Envelope;
-use hapax::executor::{Candidate, Verdict, apply_batch};
+use hapax::internals::executor::{Candidate, Verdict, apply_batch};
 use hapax::store::HoldReason;
 
 use super::fixture::executor;

@@ -5,8 +5,9 @@ use std::time::Duration;
 
 use diesel::RunQueryDsl;
 use hapax::event::{Envelope, Zone};
-use hapax::executor::{BatchExecutor, Candidate, Verdict, apply_batch};
-use hapax::store::{HoldReason, migrate, server_time_zone};
+use hapax::internals::executor::{BatchExecutor, Candidate, Verdict, apply_batch};
+use hapax::internals::store::{migrate, server_time_zone};
+use hapax::store::HoldReason;
 use hapax::{Event, Service, Tx};
 
 use crate::common::{

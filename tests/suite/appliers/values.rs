@@ -1,6 +1,6 @@
 //! Binding payload values to columns.
 
-use hapax::executor::BatchExecutor;
+use hapax::internals::executor::BatchExecutor;
 
 use super::fixture::{applied, array_elements, executor, executor_for_all};
 use crate::common::{

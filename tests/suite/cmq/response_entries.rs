@@ -3,7 +3,7 @@
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use hapax::store::migrate;
+use hapax::internals::store::migrate;
 
 use crate::common::{
     Database, Kind, POINTS_APPLIER, Process, config_text, eventually, hapax, points,

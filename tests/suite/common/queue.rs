@@ -1,7 +1,8 @@
 //! The CMQ emulator, its client and sample events.
 
-use hapax::cmq::{Client, Credentials, Endpoint};
+use hapax::cmq::{Credentials, Endpoint};
 use hapax::emulator::{Emulator, EmulatorOptions};
+use hapax::internals::cmq::Client;
 
 use super::waiting::eventually;
 

@@ -1,7 +1,7 @@
 //! No event is lost to a misleading error, a failover or a restored database.
 
 use hapax::Tx;
-use hapax::store::{delete_held, lock_held};
+use hapax::internals::store::{delete_held, lock_held};
 
 use super::fixture::{Fixture, with_one_held};
 use crate::common;

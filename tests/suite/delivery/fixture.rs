@@ -3,9 +3,9 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use hapax::actors::Purge;
 use hapax::emulator::Emulator;
-use hapax::store::{HeldMessage, find_held};
+use hapax::internals::actors::Purge;
+use hapax::internals::store::{HeldMessage, find_held};
 use hapax::{RunningService, Tx};
 use serde_json::Value;
 

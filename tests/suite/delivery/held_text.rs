@@ -1,6 +1,6 @@
 //! Messages are held, listed and retried whatever their text and the database's encoding.
 
-use hapax::store::{HeldFilter, decisions, held_causes, list_held};
+use hapax::internals::store::{HeldFilter, decisions, held_causes, list_held};
 
 use crate::common::{
     Database, Kind, POINTS_APPLIER, Process, block_on, client, config_text, emulator, eventually,

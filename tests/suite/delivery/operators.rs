@@ -5,9 +5,10 @@ use std::process::Stdio;
 use std::sync::Barrier;
 
 use hapax::Tx;
-use hapax::store::{
-    HeldMessage, HeldUpdate, HoldReason, find_held, schedule_cause_retries, update_held,
+use hapax::internals::store::{
+    HeldMessage, HeldUpdate, find_held, schedule_cause_retries, update_held,
 };
+use hapax::store::HoldReason;
 
 use super::fixture::{Fixture, with_one_held};
 use crate::common::{

@@ -34,7 +34,7 @@ crate::on_each_database!(
 struct Fixture {
     database: Database,
     emulator: Emulator,
-    client: hapax::cmq::Client,
+    client: hapax::internals::cmq::Client,
     recorder: Recorder,
 }
 

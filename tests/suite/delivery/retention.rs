@@ -9,10 +9,10 @@ use crate::common::{
     hapax, number_series, parse_config, run, send_all, try_config, until_empty,
 };
 use chrono::{DateTime, TimeDelta, Utc};
-use hapax::actors::Purge;
 use hapax::config::Config;
 use hapax::emulator::Emulator;
-use hapax::store::event_type_number;
+use hapax::internals::actors::Purge;
+use hapax::internals::store::event_type_number;
 
 crate::on_each_database!(
     purged_events_are_held_and_retained_events_are_duplicates,

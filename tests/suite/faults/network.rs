@@ -13,7 +13,7 @@ use hapax::emulator::{Emulator, Fault};
 struct Fixture {
     database: Database,
     emulator: Emulator,
-    client: hapax::cmq::Client,
+    client: hapax::internals::cmq::Client,
     recorder: Recorder,
 }
 

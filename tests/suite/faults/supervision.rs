@@ -10,8 +10,8 @@ use crate::common::{
     DEADLINE, Database, Kind, POINTS_APPLIER, Recorder, TestService, block_on, client, config_text,
     emulator, eventually, left_in, parse_config, points, send_all, until_settled,
 };
-use hapax::actors::{ActorState, ActorStatus, InjectedFault, SupervisorHandle};
 use hapax::emulator::Emulator;
+use hapax::internals::actors::{ActorState, ActorStatus, InjectedFault, SupervisorHandle};
 use hapax::{Applier, Error, Event, RunningService, Tx};
 
 const ACTORS: [&str; 4] = ["receiver/orders", "router", "applier/points.awarded", "acker/orders"];

@@ -1,7 +1,8 @@
 //! The time parser, without a database.
 
 use chrono::DateTime;
-use hapax::event::{TimeError, TimeFormat, Zone, json, read_time};
+use hapax::event::Zone;
+use hapax::internals::event::{TimeError, TimeFormat, json, read_time};
 use rand::Rng;
 use rand::seq::IndexedRandom;
 

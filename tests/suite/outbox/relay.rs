@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use hapax::emulator::TopicSpec;
-use hapax::store::migrate;
+use hapax::internals::store::migrate;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use crate::common::{
@@ -449,7 +449,7 @@ fn a_paused_target_with_large_messages_does_not_block_others() {
 #[test]
 fn the_next_messages_of_each_ordering_key_become_due() {
     let database = Database::new(Kind::Sqlite);
-    database.store().run_alone(hapax::store::migrate).unwrap().unwrap();
+    database.store().run_alone(hapax::internals::store::migrate).unwrap().unwrap();
     for (key, count) in [("a", 1_500), ("b", 1)] {
         database.execute(&format!(
             "WITH RECURSIVE n (i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < {count})
@@ -461,7 +461,7 @@ fn the_next_messages_of_each_ordering_key_become_due() {
     }
     let wake = |tx: &mut hapax::store::DbConnection| {
         let keys = [("t", "a"), ("t", "b")].into_iter();
-        hapax::store::release_followers(tx, "c", keys, chrono::TimeDelta::zero())
+        hapax::internals::store::release_followers(tx, "c", keys, chrono::TimeDelta::zero())
     };
     database.store().transact_here(wake).unwrap();
     let due = |key: &str| {

@@ -11,10 +11,10 @@ use diesel::connection::SimpleConnection;
 use diesel::result::Error;
 use diesel::{RunQueryDsl, sql_query};
 use hapax::Tx;
-use hapax::store::{
-    DatabaseError, ErrorClass, EventKey, Store, TransactionError, TxContext, connection_limit,
-    migrate, server_warnings,
+use hapax::internals::store::{
+    ErrorClass, EventKey, TxContext, connection_limit, migrate, server_warnings,
 };
+use hapax::store::{DatabaseError, Store, TransactionError};
 
 use ErrorClass::{ConnectionLost, Contended, Permanent, Transient, Unavailable};
 

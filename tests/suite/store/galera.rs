@@ -4,7 +4,7 @@ use crate::common::{
     Database, Kind, POINTS_APPLIER, PrivateServer, Process, block_on, client, config_text,
     emulator, eventually, free_port, hapax, points, send_all, until_settled,
 };
-use hapax::store::migrate;
+use hapax::internals::store::migrate;
 
 /// Installed by Debian's galera-4, a dependency of mariadb-server.
 const PROVIDER: &str = "/usr/lib/galera/libgalera_smm.so";

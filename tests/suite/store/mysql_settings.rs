@@ -4,9 +4,10 @@ use std::process::Command;
 
 use diesel::RunQueryDsl;
 use diesel::sql_types::Text;
-use hapax::store::{
-    ErrorClass, EventKey, NewHeldMessage, TransactionError, hold_messages, migrate, store_payloads,
+use hapax::internals::store::{
+    ErrorClass, EventKey, NewHeldMessage, hold_messages, migrate, store_payloads,
 };
+use hapax::store::TransactionError;
 
 use crate::common::{
     Database, Kind, POINTS_APPLIER, PrivateServer, Process, block_on, client, config_text,

@@ -7,14 +7,14 @@ use diesel::prelude::*;
 use diesel::result::Error;
 use diesel::sql_types::BigInt;
 use hapax::Tx;
-use hapax::store::{
-    Abort, Aborted, Claim, DatedClaim, Decision, ErrorClass, EventKey, HeldFilter, HoldReason,
-    KnownClaim, Lease, LeaseRequest, LeasedMessage, NewClaim, NewHeldMessage, NotCommitted,
-    Operator, SUSPECT_DELIVERIES, Store, TransactionError, TxContext, Unsent, claim, delete_claims,
-    ensure_retention_policy, event_type_number, find_held, hold_messages, lease_due_held,
-    lease_outgoing, list_held, migrate, reset_far_future_held, resolve_held, scan_held,
-    settle_outgoing,
+use hapax::internals::store::{
+    Abort, Aborted, Claim, DatedClaim, Decision, ErrorClass, EventKey, HeldFilter, KnownClaim,
+    Lease, LeaseRequest, LeasedMessage, NewClaim, NewHeldMessage, NotCommitted, Operator,
+    SUSPECT_DELIVERIES, TxContext, Unsent, claim, delete_claims, ensure_retention_policy,
+    event_type_number, find_held, hold_messages, lease_due_held, lease_outgoing, list_held,
+    migrate, reset_far_future_held, resolve_held, scan_held, settle_outgoing,
 };
+use hapax::store::{HoldReason, Store, TransactionError};
 
 crate::on_each_database!(
     a_claim_is_fresh_once_and_then_known_by_its_digest,

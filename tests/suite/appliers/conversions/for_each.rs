@@ -1,6 +1,6 @@
 //! `for_each`: one execution of a statement per array element.
 
-use hapax::executor::Verdict;
+use hapax::internals::executor::Verdict;
 use hapax::store::HoldReason;
 
 use super::{body, config, database, deliver, executor};

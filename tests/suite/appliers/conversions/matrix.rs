@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use hapax::executor::Verdict;
+use hapax::internals::executor::Verdict;
 use hapax::store::HoldReason;
 use serde::Deserialize;
 

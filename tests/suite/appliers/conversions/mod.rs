@@ -6,8 +6,9 @@ mod matrix;
 use std::time::Duration;
 
 use hapax::event::Envelope;
-use hapax::executor::{BatchExecutor, Candidate, Verdict, apply_batch};
-use hapax::store::{Store, migrate};
+use hapax::internals::executor::{BatchExecutor, Candidate, Verdict, apply_batch};
+use hapax::internals::store::migrate;
+use hapax::store::Store;
 
 use crate::common::{Database, Kind, config_text, parse_config};
 
