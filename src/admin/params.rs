@@ -82,7 +82,7 @@ pub const IF_HELD_AT: Param = optional::<String>(
     "last_held_at",
     "Skip messages whose `last_held_at` no longer has this value.",
 );
-pub const IF_REAPPLIED: Param = optional::<Id>(
+pub const IF_REAPPLIED: Param = optional::<i64>(
     "seen",
     "The number of entries in the event's `again` list. Nothing changes if the list has grown.",
 );
