@@ -108,10 +108,10 @@ impl HeldStore {
             self.store.transact_here(|tx| {
                 let now = tx.backend().now()?;
                 self.write_in_doubt_claims(tx, held.iter().copied(), now)?;
-                let renewals = held.iter().filter_map(|(message, reason)| {
-                    Some(self.renewal(message, message.body.held.as_deref()?, *reason, now))
+                let updates = held.iter().filter_map(|(message, reason)| {
+                    Some(self.update(message, message.body.held.as_deref()?, *reason, now))
                 });
-                update_held(tx, &self.consumer, &renewals.collect::<Vec<_>>())
+                update_held(tx, &self.consumer, &updates.collect::<Vec<_>>())
             })?;
         }
         if new.is_empty() {
@@ -177,7 +177,7 @@ impl HeldStore {
         }
     }
 
-    fn renewal<'a>(
+    fn update<'a>(
         &self,
         message: &'a Message<Delivery>,
         row: &'a HeldMessage,
@@ -261,12 +261,12 @@ impl HeldStore {
     }
 
     fn query_due(&self, is_probe: bool) -> Result<HeldScan, TransactionError> {
-        let mut frame = TxContext::new(SCAN_TIMEOUT);
+        let mut context = TxContext::new(SCAN_TIMEOUT);
         if is_probe {
-            frame.claims.push(crate::store::EventKey::new("", "a look"));
-            frame.number = rand::random();
+            context.claims.push(crate::store::EventKey::new("", "a look"));
+            context.number = rand::random();
         }
-        self.store.transact_with(frame, |tx: &mut DbConnection, _: &mut TxContext| {
+        self.store.transact_with(context, |tx: &mut DbConnection, _: &mut TxContext| {
             if is_probe {
                 let write = "UPDATE hapax_tables SET version = version";
                 diesel::RunQueryDsl::execute(diesel::sql_query(write), tx)?;
@@ -349,9 +349,13 @@ fn detail(delivery: &Delivery, reason: HoldReason) -> String {
                 event_type.unwrap_or_default()
             );
         }
-        HoldReason::TypeClosed => "not tried yet: the last events of its type failed",
-        HoldReason::Paused => "not tried yet: its type is paused (`hapax pause` says by whom)",
-        HoldReason::Crowded => "not tried yet: its type has more events than it can apply in time",
+        HoldReason::TypeClosed => {
+            "not attempted: the event type is suspended after repeated failures"
+        }
+        HoldReason::Paused => "not attempted: the event type is paused; see `hapax pause`",
+        HoldReason::Crowded => {
+            "not attempted: events of this type arrive faster than they are applied"
+        }
         HoldReason::Suspect => "delivered repeatedly with no outcome; it may be crashing hapax",
         HoldReason::Drained => "the service shut down before the event was applied",
         HoldReason::Failing => "the transaction hung; add timeouts to the applier's blocking calls",

@@ -120,11 +120,7 @@ impl Handler<GetStatus> for Router {
 
     fn handle(&mut self, _: GetStatus, _: &mut Self::Context) -> Self::Result {
         let status = self.scheduler.status(Instant::now());
-        let troubles = self.health.issues(&status);
-        MessageResult(RouterStatus {
-            status,
-            health_issues: troubles,
-            is_empty: self.scheduler.is_empty(),
-        })
+        let health_issues = self.health.issues(&status);
+        MessageResult(RouterStatus { status, health_issues, is_empty: self.scheduler.is_empty() })
     }
 }

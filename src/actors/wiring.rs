@@ -244,8 +244,8 @@ fn start_relay(
     deps: &ActorDependencies,
     group: &ActorGroup,
 ) -> Option<(Addr<Relay>, TargetBudgets)> {
-    let ActorDependencies { config, transports: carriers, observer, .. } = deps;
-    if carriers.is_empty() {
+    let ActorDependencies { config, transports, observer, .. } = deps;
+    if transports.is_empty() {
         return None;
     }
     let table = OutboxTable {
@@ -258,7 +258,7 @@ fn start_relay(
     let budgets = TargetBudgets::new(&config.targets);
     let relay = Relay::new(
         Arc::new(table),
-        carriers.clone(),
+        transports.clone(),
         budgets.clone(),
         config.held.give_up_after,
         config.supervision.silent_after,

@@ -66,10 +66,10 @@ fn try_batch<'a>(
     time_limit: Duration,
 ) -> Result<Vec<EventOutcome>, Rollback<'a>> {
     let distinct = KeyedCandidate::first_per_id(&executor.consumer, batch);
-    let mut frame = TxContext::new(time_limit);
-    frame.claims = distinct.iter().map(|keyed| keyed.key).collect();
-    frame.number = rand::random();
-    frame.expects_duplicates = executor.saw_duplicates.load(Ordering::Relaxed);
+    let mut context = TxContext::new(time_limit);
+    context.claims = distinct.iter().map(|keyed| keyed.key).collect();
+    context.number = rand::random();
+    context.expects_duplicates = executor.saw_duplicates.load(Ordering::Relaxed);
     let policy = executor.policy().map_err(|error| match error {
         TransactionError::Store(error) => (Verdict::Unavailable, error.to_string()),
         TransactionError::Database(error) => database_failure(&error),
@@ -78,7 +78,7 @@ fn try_batch<'a>(
     let attempt = AssertUnwindSafe(|| {
         executor
             .store
-            .transact_framed(frame, |tx, frame| transaction.run(tx, frame, batch, &distinct))
+            .transact_framed(context, |tx, context| transaction.run(tx, context, batch, &distinct))
     });
     let verdict = match catch_unwind(attempt) {
         Ok(Ok(Ok(_))) if reach(FailPoint::AfterCommit) => {

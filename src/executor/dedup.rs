@@ -50,10 +50,10 @@ pub fn claim_in_doubt(
     let key = EventKey::new(consumer, &event.id);
     let event_type = event_type_number(consumer, &event.event_type);
     let new = NewClaim { processed_at: Some(now), ..new_claim(event, key, event_type, message_id) };
-    let frame = TxContext::new(Duration::ZERO);
-    claim(tx, &[new], &frame)?;
+    let context = TxContext::new(Duration::ZERO);
+    claim(tx, &[new], &context)?;
     // From here on, the held message records that the event is in doubt.
-    tx.backend().clear_in_doubt_mark(&key, &frame)
+    tx.backend().clear_in_doubt_mark(&key, &context)
 }
 
 /// Classifies each event as applied, duplicate, conflicting or in doubt. The first occurrence

@@ -29,7 +29,7 @@ pub(super) fn time_source<'a>(
 /// before it deletes claims, so a claim that succeeded only because of a purge sees the new horizon
 /// there. A check before claiming could see the old horizon and then miss the purged row.
 pub(super) fn enforce_horizon<'a>(
-    frame: &mut TxContext,
+    context: &mut TxContext,
     policy: &RetentionPolicy,
     fresh: &[Fresh<'a, '_>],
 ) -> Result<(), Abort<Rollback<'a>>> {
@@ -37,7 +37,7 @@ pub(super) fn enforce_horizon<'a>(
     for (keyed, claim) in fresh {
         let Some(event_time) = claim.event_time else { continue };
         let (event_type, key) = (claim.event_type, claim.key);
-        frame.dated.push(DatedClaim { event_type, key, event_time });
+        context.dated.push(DatedClaim { event_type, key, event_time });
         if let Some(horizon) = policy.horizon.filter(|horizon| event_time < *horizon) {
             let reason = format!(
                 "older than the deduplication horizon (event time {event_time}, horizon {horizon} \
@@ -51,7 +51,7 @@ pub(super) fn enforce_horizon<'a>(
         return Err(Abort::Refused(Rollback::Events(FailedEvents(too_old))));
     }
     if let Some((_, claim)) = fresh.first() {
-        frame.condition = Some(policy.condition(claim.event_type, oldest));
+        context.condition = Some(policy.condition(claim.event_type, oldest));
     }
     Ok(())
 }

@@ -19,7 +19,7 @@ pub const HAS_UNSENT_MESSAGES: &str = "the event has unsent outbox messages; wai
 /// Deletes the claims of in-doubt events that an operator has confirmed were not applied.
 pub(super) fn delete_in_doubt_claims<'a>(
     tx: &mut DbConnection,
-    frame: &TxContext,
+    context: &TxContext,
     distinct: &[KeyedCandidate<'a>],
 ) -> Result<(), Abort<Rollback<'a>>> {
     for KeyedCandidate { key, candidate, .. } in distinct {
@@ -29,7 +29,7 @@ pub(super) fn delete_in_doubt_claims<'a>(
         // Delete only an in-doubt claim, and only while the message is still held.
         match lock_held(tx, &[message])?.reason(message) {
             Some(reason) if reason == HoldReason::Unclear.as_str() => {
-                revoke_claim(tx, key, message.last_held_at, frame)?;
+                revoke_claim(tx, key, message.last_held_at, context)?;
             }
             Some(_) => {}
             None => return Err(fail_batch((Verdict::Duplicate, String::new()))),
@@ -93,9 +93,9 @@ pub(super) fn release_held(
     for (candidate, (verdict, _)) in batch.iter().zip(verdicts) {
         let Some(HeldSource { message, correction, .. }) = candidate.held else { continue };
         match (verdict, correction) {
-            (Verdict::Applied, Some(Correction { payload, operator: person })) => {
+            (Verdict::Applied, Some(Correction { payload, operator })) => {
                 let decision = Decision::Corrected(payload.as_str());
-                resolve_held(tx, consumer, message, person, decision)?;
+                resolve_held(tx, consumer, message, operator, decision)?;
             }
             (Verdict::Applied | Verdict::Duplicate, _) => settled.push(message),
             _ => {}

@@ -32,14 +32,14 @@ impl Transaction<'_> {
     pub(super) fn run<'a>(
         &self,
         tx: &mut DbConnection,
-        frame: &mut TxContext,
+        context: &mut TxContext,
         batch: &[Candidate<'a>],
         distinct: &[KeyedCandidate<'a>],
     ) -> Result<(Vec<EventOutcome>, OutboxBatch), Abort<Rollback<'a>>> {
         let source = time_source(&self.policy)?;
-        delete_in_doubt_claims(tx, frame, distinct)?;
+        delete_in_doubt_claims(tx, context, distinct)?;
         let claims = self.claims(distinct, source)?;
-        let results = claim(tx, &claims, frame)?;
+        let results = claim(tx, &claims, context)?;
         let mut known = HashMap::with_capacity(distinct.len());
         let mut fresh = Vec::with_capacity(distinct.len());
         for ((keyed, claim), result) in distinct.iter().zip(&claims).zip(results) {
@@ -51,7 +51,7 @@ impl Transaction<'_> {
             }
         }
         self.executor.saw_duplicates.store(!known.is_empty(), Ordering::Relaxed);
-        enforce_horizon(frame, &self.policy, &fresh)?;
+        enforce_horizon(context, &self.policy, &fresh)?;
         let outgoing = self.apply(tx, &fresh)?;
         let mut verdicts = deduplicate(&self.executor.consumer, batch, known, source);
         for (candidate, (verdict, _)) in batch.iter().zip(&mut verdicts) {

@@ -22,10 +22,10 @@ impl Operations {
             lock_held(tx, &held.iter().collect::<Vec<_>>())?;
             // Read again under the lock, because the rows may have changed.
             let held = held_with_copies(tx, &self.consumer, message, MAX_INSPECTED_HELD as i64)?;
-            let renewals = held
+            let updates = held
                 .iter()
                 .map(|held| HeldUpdate::dead_letter(held, reason_during_correction(held)));
-            update_held(tx, &self.consumer, &renewals.collect::<Vec<_>>())
+            update_held(tx, &self.consumer, &updates.collect::<Vec<_>>())
         };
         self.store.transact_here(mark).map_err(|error| error.to_string())
     }

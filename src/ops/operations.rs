@@ -90,15 +90,15 @@ impl Operations {
     ) -> Result<(), String> {
         let event = Some((event.id.as_str(), event.event_type.as_str()));
         let next_try = if reason.is_for_a_person() { None } else { message.next_try };
-        let renewal =
+        let update =
             HeldUpdate { event, detail, next_try, ..HeldUpdate::dead_letter(message, reason) };
         let write = |tx: &mut DbConnection| {
-            let mut renewal = renewal.clone();
+            let mut update = update.clone();
             if is_due {
                 let next_try = Some(tx.backend().now()?);
-                renewal = HeldUpdate { tries: 0, next_try, failing_since: None, ..renewal };
+                update = HeldUpdate { tries: 0, next_try, failing_since: None, ..update };
             }
-            update_held(tx, &self.consumer, &[renewal])
+            update_held(tx, &self.consumer, &[update])
         };
         self.store.transact_here(write).map_err(|error| error.to_string())
     }

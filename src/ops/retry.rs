@@ -134,13 +134,13 @@ impl Operations {
         let write = |tx: &mut DbConnection| {
             let now = tx.backend().now()?;
             claim_in_doubt(tx, &self.consumer, event, &message.message_id, now)?;
-            let renewal = HeldUpdate {
+            let update = HeldUpdate {
                 event: Some((event.id.as_str(), event.event_type.as_str())),
                 detail,
                 in_doubt_since: Some(now),
                 ..HeldUpdate::dead_letter(message, HoldReason::Unclear)
             };
-            update_held(tx, &self.consumer, &[renewal])
+            update_held(tx, &self.consumer, &[update])
         };
         let mut written = self.store.transact_here(write);
         for _ in 1..IN_DOUBT_WRITE_ATTEMPTS {

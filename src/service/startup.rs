@@ -63,9 +63,9 @@ pub(super) async fn start_components(
     let clients = clients
         .map(|queue| Client::new(queue.endpoint.clone(), credentials.clone()))
         .collect::<Result<Vec<_>, _>>()?;
-    let carriers = config.targets.iter().map(|target| Transport::new(target, &credentials));
-    let carriers =
-        carriers.map(|transport| transport.map(Arc::new)).collect::<Result<Vec<_>, _>>()?;
+    let transports = config.targets.iter().map(|target| Transport::new(target, &credentials));
+    let transports =
+        transports.map(|transport| transport.map(Arc::new)).collect::<Result<Vec<_>, _>>()?;
     let event_types = registry.event_types();
     config.database.pool_size =
         database::prepare(&config, &event_types, migrations, &state).await?;
@@ -96,15 +96,15 @@ pub(super) async fn start_components(
         config,
         registry,
         clients,
-        transports: carriers,
+        transports,
         observer,
         on_empty,
         received,
     });
-    let (board, eye) = (actors.supervisor(), actors.status_handle());
+    let (supervisor, router) = (actors.supervisor(), actors.status_handle());
     state.set_running(RuntimeHandles {
-        supervisor: board,
-        router: eye,
+        supervisor,
+        router,
         event_types,
         read_store: reading,
         ops,

@@ -12,6 +12,8 @@ use std::borrow::Cow;
 
 pub use charset::Charset;
 pub use format::Format;
+#[cfg(test)]
+pub use limit::MAX_DECODED_BYTES;
 pub use limit::check_size;
 
 use super::malformed::Malformed;
