@@ -4,7 +4,6 @@
 /// process.
 pub const SUSPECT_DELIVERIES: u32 = 5;
 
-/// The result of one attempt to apply one event.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Verdict {
     /// Committed by this attempt.
@@ -134,7 +133,6 @@ impl HoldReason {
     }
 }
 
-/// When a held message is retried.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum NextTry {
     /// As soon as an instance can lease it.

@@ -1,7 +1,7 @@
 //! Authentication by bearer token or session cookie, and CSRF protection.
 
 use std::net::IpAddr;
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use actix_web::HttpRequest;
@@ -15,6 +15,7 @@ use subtle::ConstantTimeEq;
 
 use super::throttle::Throttle;
 use crate::config::Admin;
+use crate::support::sync::lock;
 
 const SESSION_LIFETIME: Duration = Duration::from_secs(12 * 3_600);
 /// Delays the response to an invalid token, to slow down guessing.
@@ -23,7 +24,6 @@ const COOKIE_NAME: &str = "hapax_session";
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Role {
-    /// Can view everything.
     Reader,
     /// Can also run operator actions.
     Operator,
@@ -68,7 +68,6 @@ impl Authenticator {
         self.operator.is_some()
     }
 
-    /// Whether reading is allowed without a token.
     fn allows_anonymous(&self) -> bool {
         self.reader.is_none()
     }
@@ -119,7 +118,7 @@ impl Authenticator {
             // An empty secret counts as unset.
             !secret.is_empty() && constant_time_eq(token, secret)
         };
-        let mut throttle = self.throttle.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut throttle = lock(&self.throttle);
         // Accepting a correct token from a blocked address would let it guess without limit.
         if throttle.is_blocked(peer) {
             return Err(AuthError::Throttled);
@@ -141,13 +140,11 @@ impl Authenticator {
         format!("{text}.{}", self.sign("session", &text))
     }
 
-    /// Returns the `Set-Cookie` value that starts a session.
     pub fn begin_session(&self, role: Role, name: &str) -> String {
         let session = self.session(role, name);
         format!("{COOKIE_NAME}={session}; Path=/; HttpOnly; SameSite=Strict")
     }
 
-    /// Returns the `Set-Cookie` value that ends a session.
     pub fn end_session() -> String {
         format!("{COOKIE_NAME}=; Path=/; HttpOnly; SameSite=Strict; Max-Age=0")
     }

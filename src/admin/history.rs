@@ -8,7 +8,6 @@ use crate::telemetry::QueueCounts;
 
 pub const SAMPLE_INTERVAL: Duration = Duration::from_secs(10);
 const SAMPLES_PER_MINUTE: usize = 6;
-/// Length of the history.
 pub const MINUTES: usize = 60;
 /// A queue whose oldest message is younger than this is keeping up, regardless of the trend.
 const RECENT_SECONDS: f64 = 30.0;
@@ -19,7 +18,6 @@ type Sample = (Instant, QueueCounts);
 #[derive(Debug, Clone, Default)]
 pub struct History(VecDeque<Sample>);
 
-/// The trend of a queue's backlog.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub enum Trend {
     /// There are too few samples.

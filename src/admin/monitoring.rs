@@ -32,7 +32,6 @@ pub async fn readyz(request: HttpRequest, state: Data<AppState>) -> HttpResponse
     text(HttpResponse::ServiceUnavailable(), body)
 }
 
-/// Returns the error response for a request that lacks read access.
 async fn rejection(request: &HttpRequest, state: &AppState) -> Option<HttpResponse> {
     match state.auth.authenticate(request).await {
         _ if !state.auth.allows_host(request) => Some(forbidden_host()),

@@ -21,7 +21,6 @@ const ERRORS: [(u16, &str); 7] = [
     (503, "The service is starting or not ready, or the database is unavailable."),
 ];
 
-/// The description of one route.
 pub struct Operation {
     pub path: &'static str,
     pub is_post: bool,
@@ -33,7 +32,6 @@ pub struct Operation {
     pub params: &'static [Param],
     /// The media type and schema of a 200 response.
     pub success: (&'static str, SchemaFn),
-    /// The error statuses that the route can return.
     pub errors: &'static [u16],
 }
 

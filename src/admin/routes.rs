@@ -187,7 +187,6 @@ fn page<T: Serialize + JsonSchema>(
     get(path, protected(async move |ctx| Ok(handler(ctx).await?.respond(ctx)))).returns::<T>(JSON)
 }
 
-/// A POST endpoint that runs an operator action.
 fn action(path: &'static str, parse: command::Parser) -> Endpoint {
     post(path, protected(async move |ctx| Ok(actions::submit(ctx, parse).await?.respond(ctx))))
         .returns::<Vec<actions::Outcome>>(JSON)

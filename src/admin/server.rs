@@ -1,5 +1,3 @@
-//! Starts and stops the admin server.
-
 use std::net::{SocketAddr, TcpListener};
 
 use actix_web::dev::ServerHandle;

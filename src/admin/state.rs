@@ -1,5 +1,3 @@
-//! State shared by the service and the request handlers.
-
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
 use std::time::{Duration, Instant};
@@ -10,13 +8,13 @@ use crate::actors::{ActorState, StatusHandle, SupervisorHandle};
 use crate::config::{Admin, Config};
 use crate::ops::Operations;
 use crate::store::{DbConnection, Store, TransactionError};
+use crate::support::sync::lock;
 use crate::telemetry::Metrics;
 
 /// Database connections used by the admin server: one for reads and one for operator actions.
 pub const ADMIN_CONNECTIONS: u32 = 2;
 const STATEMENT_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Handles to the running service.
 pub struct RuntimeHandles {
     pub supervisor: SupervisorHandle,
     pub router: StatusHandle,
@@ -41,11 +39,7 @@ impl RuntimeHandles {
 
 #[derive(Clone)]
 pub(super) enum ServiceState {
-    /// Startup is waiting for `component`.
-    Starting {
-        component: String,
-        reason: String,
-    },
+    Starting { component: String, reason: String },
     Running(Arc<RuntimeHandles>),
 }
 
@@ -80,7 +74,6 @@ impl StateHandle {
         Self(Arc::new(RwLock::new(state)))
     }
 
-    /// Records that startup is waiting for `component`.
     pub fn set_waiting(&self, component: &str, reason: &str) {
         self.set(ServiceState::Starting { component: component.into(), reason: reason.into() });
     }
@@ -143,7 +136,7 @@ impl AppState {
     }
 
     pub fn histories(&self) -> MutexGuard<'_, Vec<History>> {
-        self.histories.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.histories)
     }
 
     pub fn sample_queues(&self) {

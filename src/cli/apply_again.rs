@@ -1,5 +1,3 @@
-//! `hapax apply-again`
-
 use std::path::{Path, PathBuf};
 
 use clap::Args;

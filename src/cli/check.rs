@@ -1,5 +1,3 @@
-//! `hapax check`
-
 use std::path::Path;
 
 use serde_json::Value;

@@ -1,5 +1,3 @@
-//! Parses the command line and dispatches to a subcommand.
-
 use std::io::Write;
 use std::path::PathBuf;
 use std::process::ExitCode;

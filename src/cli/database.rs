@@ -1,5 +1,3 @@
-//! Database access for the subcommands that read or update hapax's tables.
-
 use std::path::Path;
 
 use diesel::result::QueryResult;

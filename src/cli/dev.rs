@@ -92,7 +92,6 @@ fn example(service: &Service, config: &Config) -> String {
     config.queues[0].envelope.example(&event_type, payload)
 }
 
-/// Starts one emulator for each address used by a queue or target.
 fn emulate(config: &Config) -> Result<Vec<Emulator>> {
     // Queue names and topic names, by address.
     let mut by_address: BTreeMap<SocketAddr, [BTreeSet<String>; 2]> = BTreeMap::new();

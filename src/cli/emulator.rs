@@ -1,5 +1,3 @@
-//! `hapax emulator`
-
 use std::net::SocketAddr;
 
 use clap::Args;

@@ -22,7 +22,6 @@ pub struct Sample {
 }
 
 impl Sample {
-    /// The error message for a body that cannot be decoded.
     pub fn explain(&self, error: &Malformed) -> String {
         let hint = match self.body.trim_ascii_start() {
             [b'#', ..] | [b'/', b'/' | b'*', ..] => " (remove the comment)",
@@ -78,7 +77,6 @@ pub fn read_all(path: &Path) -> Result<Vec<Sample>> {
     Ok(samples)
 }
 
-/// Whether an argument is a message body rather than a file name.
 pub fn is_inline(argument: &str) -> bool {
     let text = argument.trim_start_matches('\u{feff}').trim_start();
     // The last two are how a JSON object and gzip start in Base64.
@@ -86,7 +84,6 @@ pub fn is_inline(argument: &str) -> bool {
     (has_prefix || text.contains('=')) && !Path::new(argument).exists()
 }
 
-/// Reads an argument that is a message body, a file name or `-`.
 pub fn read_argument(argument: &str) -> Result<Vec<Sample>> {
     if is_inline(argument) {
         return Ok(vec![Sample::inline(argument)]);

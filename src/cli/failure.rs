@@ -1,5 +1,3 @@
-//! Subcommand errors and exit codes.
-
 use std::io::Write;
 
 pub const EXIT_FAILURE: u8 = 1;
@@ -37,7 +35,6 @@ impl<E: std::fmt::Display> From<E> for Failure {
     }
 }
 
-/// Exits without a panic message if `println!` panicked on a closed pipe or a full disk.
 pub fn exit_if_stdout_failed(panic: &str) {
     let Some((_, reason)) = panic.split_once("failed printing to stdout: ") else { return };
     if reason.contains("Broken pipe") {

@@ -1,5 +1,3 @@
-//! `hapax inspect`
-
 use std::path::Path;
 use std::sync::Arc;
 

@@ -25,7 +25,6 @@ pub fn init_with_filter(filter: &str) -> Result<Logging> {
     init(&Log { filter: filter.into(), ..Log::default() })
 }
 
-/// Installs the global subscriber and a hook that logs panics.
 pub fn init(config: &Log) -> Result<Logging> {
     let (filter, handle) = reload::Layer::new(filter(config)?);
     let (writer, guard) = tracing_appender::non_blocking(std::io::stderr());

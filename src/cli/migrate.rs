@@ -1,5 +1,3 @@
-//! `hapax migrate`
-
 use std::path::Path;
 
 use super::context::load_config;

@@ -1,5 +1,3 @@
-//! `hapax outbox`
-
 use std::collections::BTreeSet;
 use std::path::Path;
 

@@ -45,7 +45,6 @@ fn format_columns<const N: usize>(rows: impl Iterator<Item = [String; N]>) -> St
     table.trim_fmt()
 }
 
-/// Formats a count with a regular noun: "1 row", "2 rows".
 pub fn plural(count: impl ToString, noun: &str) -> String {
     let count = count.to_string();
     format!("{count} {noun}{}", if count == "1" { "" } else { "s" })

@@ -1,5 +1,3 @@
-//! `hapax pause` and `hapax resume`
-
 use std::path::Path;
 
 use clap::Args;

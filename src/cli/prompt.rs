@@ -1,5 +1,3 @@
-//! Interactive prompts.
-
 use std::io::{self, BufRead, IsTerminal, Read, Write};
 
 use serde::de::IgnoredAny;

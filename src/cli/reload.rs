@@ -24,7 +24,6 @@ pub struct Reloader {
     poll_timer: Interval,
     /// Secret files, each with the hash of its content when the configuration was loaded.
     files: Vec<(PathBuf, u64)>,
-    /// Hashes of `files` at the last poll.
     last_hashes: Vec<Option<u64>>,
     rejection: Option<Rejection>,
     validation: Option<Validation>,

@@ -1,5 +1,3 @@
-//! `hapax send`
-
 use std::io::{IsTerminal, Write};
 use std::path::{Path, PathBuf};
 

@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::convert::Infallible;
 use std::path::Path;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use clap::Args;
 use diesel::Connection;
@@ -25,6 +25,7 @@ use crate::store::{
     Abort, Aborted, DbConnection, Emission, ErrorClass, NotCommitted, StatementOutput, Store,
     capture_queries, ensure_transaction_open, inspect,
 };
+use crate::support::sync::lock;
 
 /// Maximum number of rows printed per statement.
 const ROWS_SHOWN: usize = 5;
@@ -180,13 +181,11 @@ impl ApplierKind<'_> {
             Ok(failures) => failures.into_iter().next().map(|failure| failure.reason),
             Err(error) => Some(error.to_string()),
         };
-        let statements =
-            std::mem::take(&mut *queries.lock().unwrap_or_else(PoisonError::into_inner));
+        let statements = std::mem::take(&mut *lock(&queries));
         Report::Function(statements, failure)
     }
 }
 
-/// Runs `work` with each event and its index, in a transaction that is rolled back.
 fn run_and_roll_back<T>(
     store: &Store,
     events: &[DecodedEvent],

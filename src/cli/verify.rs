@@ -10,7 +10,8 @@ use super::failure::{Failure, Result};
 use super::output::plural;
 use crate::outcome::HoldReason;
 use crate::store::{
-    BackendInfo, DbConnection, HeldFilter, event_type_number, event_types, inspect, list_held_brief,
+    BackendInfo, DbConnection, HeldFilter, NumberRow, event_type_number, event_types, inspect,
+    list_held_brief,
 };
 
 /// Rows are stamped by the clocks of several machines.
@@ -104,11 +105,6 @@ fn check_held(tx: &mut DbConnection, consumer: &str) -> QueryResult<[Finding; 3]
 }
 
 fn count(tx: &mut DbConnection, from: &str) -> QueryResult<i64> {
-    #[derive(QueryableByName)]
-    struct Count {
-        #[diesel(sql_type = diesel::sql_types::BigInt)]
-        total: i64,
-    }
-    let query = diesel::sql_query(format!("SELECT count(*) AS total FROM {from}"));
-    Ok(query.get_result::<Count>(tx)?.total)
+    let query = diesel::sql_query(format!("SELECT count(*) AS number FROM {from}"));
+    Ok(query.get_result::<NumberRow>(tx)?.number)
 }

@@ -11,7 +11,6 @@ use serde::de::Visitor;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use serde_json::value::RawValue;
 
-/// A response with its invalid bytes escaped.
 pub(super) fn escape_invalid(response: &[u8]) -> Cow<'_, str> {
     match std::str::from_utf8(response) {
         Ok(text) => Cow::Borrowed(text),
@@ -19,7 +18,6 @@ pub(super) fn escape_invalid(response: &[u8]) -> Cow<'_, str> {
     }
 }
 
-/// A body as a JSON string.
 pub fn body_to_json(body: &[u8]) -> Box<RawValue> {
     let escaped = escape(body, |out, valid| {
         let quoted = serde_json::to_string(valid).expect("a string can always be serialized");

@@ -1,5 +1,3 @@
-//! The API credentials, and the environment variables that carry them.
-
 use secrecy::{ExposeSecret, SecretString};
 
 pub const SECRET_ID_VARIABLE: &str = "TENCENTCLOUD_SECRET_ID";

@@ -1,5 +1,3 @@
-//! CMQ request errors and their classification.
-
 use std::time::Duration;
 
 use ErrorClass::*;

@@ -1,11 +1,8 @@
-//! Request parameters, which are signed and sent as a form.
-
 use url::form_urlencoded::byte_serialize;
 
 use super::protocol::MAX_BATCH_MESSAGES;
 use crate::support::urlencoded;
 
-/// Why a numbered array parameter could not be read.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ArrayError {
     #[error("lacked of required parameter {0}.N")]
@@ -16,10 +13,8 @@ pub enum ArrayError {
     /// The numbers have a gap, or begin neither at 0 nor at 1.
     #[error("{0} parameter is not consequent")]
     NotConsecutive(String),
-    /// The index after the dot is not a number.
     #[error("error: parameter {0} key format error")]
     BadIndex(String),
-    /// An element is not UTF-8.
     #[error("parameter {0} error type")]
     NotText(String),
 }
@@ -39,7 +34,6 @@ impl Parameters {
         Self(pairs.map(|(name, value)| (String::from_utf8_lossy(&name).into(), value)).collect())
     }
 
-    /// The form body or query string.
     pub fn to_urlencoded(&self) -> String {
         let mut form = String::new();
         for (name, value) in self.iter() {
@@ -68,12 +62,10 @@ impl Parameters {
         self.0.extend(others.0);
     }
 
-    /// The first value of `name`, if it is UTF-8.
     pub fn get(&self, name: &str) -> Option<&str> {
         str::from_utf8(self.bytes(name)?).ok()
     }
 
-    /// The first value of `name`.
     pub fn bytes(&self, name: &str) -> Option<&[u8]> {
         self.iter().find(|(n, _)| *n == name).map(|(_, v)| v)
     }

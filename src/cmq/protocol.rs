@@ -17,10 +17,8 @@ pub const MAX_BATCH_MESSAGES: usize = 16;
 /// Largest message body, in bytes (1 MiB).
 pub const MAX_MESSAGE_BYTES: usize = 1 << 20;
 
-/// Longest queue or topic name, in bytes.
 pub const MAX_NAME_BYTES: usize = 64;
 
-/// Longest long poll, in seconds.
 pub const MAX_POLLING_WAIT_SECONDS: u32 = 30;
 
 /// Whether `name` is a valid queue or topic name: a letter followed by letters, digits, `-` and
@@ -31,7 +29,6 @@ pub fn is_valid_name(name: &str) -> bool {
         && name.chars().all(|c| c.is_ascii_alphanumeric() || c == '-' || c == '_')
 }
 
-/// Values of a response's `code` field.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ApiErrorCode;
 
@@ -44,13 +41,10 @@ impl ApiErrorCode {
     /// The queue or topic does not exist.
     pub const NO_SUCH_QUEUE: i64 = 4440;
     pub const QUEUE_FULL: i64 = 4410;
-    /// No subscription matches the published message.
     pub const NO_SUBSCRIBER: i64 = 6030;
     /// The total size of the messages in a request is too large.
     pub const BATCH_TOO_LARGE: i64 = 4470;
-    /// A batch delete failed for some handles.
     pub const BATCH_DELETE_PARTLY_FAILED: i64 = 6010;
-    /// A batch delete failed for every handle.
     pub const BATCH_DELETE_FAILED: i64 = 6020;
     /// The long poll ended without a message.
     pub const NO_MESSAGE: i64 = 7000;
@@ -147,7 +141,6 @@ fn any_text<'de, D: Deserializer<'de>>(deserializer: D) -> Result<String, D::Err
     Ok(text.as_str().unwrap_or_default().to_owned())
 }
 
-/// One handle that a batch delete could not delete.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct DeleteFailure {

@@ -10,13 +10,15 @@ use super::{ApiErrorCode, DeleteFailure, Message};
 /// How many characters of an invalid response an error quotes.
 const EXCERPT_CHARS: usize = 120;
 
-/// Why a response does not contain the requested result.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ResponseError {
     /// Not a CMQ response: HTML, truncated JSON or a missing field. Includes an excerpt.
     Invalid(String),
-    /// CMQ refused the request.
-    Refused { code: i64, message: String, request_id: String },
+    Refused {
+        code: i64,
+        message: String,
+        request_id: String,
+    },
 }
 
 pub type Parsed<T> = Result<T, ResponseError>;
@@ -62,17 +64,14 @@ struct Route {
     addr: Vec<String>,
 }
 
-/// Checks the response of an action that returns no data.
 pub fn done(bytes: &[u8]) -> Parsed<()> {
     head(bytes)?.success()
 }
 
-/// The message id of SendMessage and PublishMessage.
 pub fn sent(bytes: &[u8]) -> Parsed<String> {
     successful::<Sent>(bytes).map(|sent| sent.msg_id)
 }
 
-/// The message ids of BatchSendMessage and BatchPublishMessage.
 pub fn sent_list(bytes: &[u8]) -> Parsed<Vec<String>> {
     let sent: SentList = successful(bytes)?;
     Ok(sent.msg_list.into_iter().map(|message| message.msg_id).collect())
@@ -108,7 +107,6 @@ pub fn received_list(bytes: &[u8]) -> Parsed<Vec<Message>> {
     Ok(messages)
 }
 
-/// The handles that BatchDeleteMessage could not delete.
 pub fn deleted_list(bytes: &[u8]) -> Parsed<Vec<DeleteFailure>> {
     let head = head(bytes)?;
     let failures = || -> Parsed<Vec<DeleteFailure>> {
@@ -128,7 +126,6 @@ pub fn deleted_list(bytes: &[u8]) -> Parsed<Vec<DeleteFailure>> {
     }
 }
 
-/// The addresses of QueryQueueRoute.
 pub fn route(bytes: &[u8]) -> Parsed<Vec<String>> {
     successful::<Route>(bytes).map(|route| route.addr)
 }

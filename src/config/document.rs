@@ -72,7 +72,6 @@ impl<'t> Document<'t> {
         result
     }
 
-    /// Calls `change` with each string value and its key, except under the key `skipped`.
     pub fn edit_strings(&mut self, skipped: &str, change: &mut dyn FnMut(&str, &mut String)) {
         for (key, value) in self.values.iter_mut().filter(|(key, _)| *key != skipped) {
             walk(key, value, &mut |key, value| {
@@ -115,7 +114,6 @@ impl<'t> Document<'t> {
             .collect()
     }
 
-    /// Reports the remaining keys as unknown.
     pub fn finish(&mut self) {
         for key in self.values.keys() {
             let reason = format!("unknown key, expected one of {}", self.known.join(", "));
@@ -145,7 +143,6 @@ impl<'t> Document<'t> {
     }
 }
 
-/// Calls `visit` with a value and, recursively, with its children.
 pub fn walk<'t>(
     key: &str,
     value: &mut Spanned<DeValue<'t>>,

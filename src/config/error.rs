@@ -1,5 +1,3 @@
-//! Configuration errors and their source locations.
-
 use std::collections::BTreeMap;
 use std::fmt;
 use std::path::{Path, PathBuf};

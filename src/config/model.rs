@@ -1,5 +1,3 @@
-//! The loaded configuration.
-
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;

@@ -10,12 +10,10 @@ use crate::cmq::{
     ApiErrorCode, MAX_BATCH_MESSAGES, MAX_POLLING_WAIT_SECONDS, Parameters, is_valid_name,
 };
 
-/// Longest delay of a message, in seconds (12 hours).
 const MAX_DELAY_SECONDS: u32 = 43_200;
 
 /// Limit on the tags of a message, and on the tags or binding keys of a subscription.
 const MAX_TAGS: usize = 5;
-/// Longest tag, in characters.
 const MAX_TAG_CHARACTERS: usize = 16;
 
 /// An action's response fields, and the queues that may have new messages.
@@ -30,7 +28,6 @@ impl From<Value> for Done {
     }
 }
 
-/// A receive that may have to wait.
 pub struct ReceiveRequest {
     pub queue: String,
     pub limit: usize,
@@ -63,7 +60,6 @@ impl ReceiveRequest {
         Ok(Some(Self { queue, limit, polling_wait_seconds, batch }))
     }
 
-    /// Receives the messages that are available now, if any.
     pub fn try_receive(
         &self,
         broker: &mut Broker,

@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 
 use super::queue::{Attributes, Queue, SendError, UnixMillis};
 
-/// A queue and the metadata that the API reports for it.
 pub struct NamedQueue {
     pub queue: Queue,
     /// `queueId` of the protocol.
@@ -13,7 +12,6 @@ pub struct NamedQueue {
     pub modified_at: UnixMillis,
 }
 
-/// Forwards a topic's messages to a queue.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Subscription {
     /// Name of the subscription, unique within its topic.
@@ -32,7 +30,6 @@ pub enum Filter {
     BindingKeys(Vec<String>),
 }
 
-/// The message attributes that subscriptions filter on.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Label<'a> {
     pub tags: &'a [&'a str],
@@ -79,7 +76,6 @@ pub enum BrokerError {
     Send(#[from] SendError),
 }
 
-/// All queues and topics.
 #[derive(Default)]
 pub struct Broker {
     queues: BTreeMap<String, NamedQueue>,
@@ -113,7 +109,6 @@ impl Broker {
         self.queues.get_mut(name).ok_or(BrokerError::NoSuchQueue)
     }
 
-    /// Deletes a queue with its messages and subscriptions.
     pub fn delete_queue(&mut self, name: &str) -> Result<(), BrokerError> {
         self.queues.remove(name).ok_or(BrokerError::NoSuchQueue)?;
         for subscriptions in self.topics.values_mut() {
@@ -126,7 +121,6 @@ impl Broker {
         self.queues.iter().map(|(name, queue)| (name.as_str(), queue))
     }
 
-    /// Sends one message to a queue and returns its id.
     pub fn send(
         &mut self,
         now: UnixMillis,

@@ -1,14 +1,14 @@
-//! Fault injection for tests and drills.
-
 use std::collections::VecDeque;
 use std::convert::Infallible;
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 use std::time::Duration;
 
 use actix_web::HttpResponse;
 use actix_web::http::StatusCode;
 use actix_web::web::Bytes;
 use futures_util::{StreamExt, stream};
+
+use crate::support::sync::lock;
 
 const CHUNK_BYTES: usize = 64 << 10;
 /// A silent server responds after this time, so that no test waits forever.
@@ -21,11 +21,9 @@ pub enum Fault {
     Refuse(i64),
     /// A gateway's HTML page with this HTTP status.
     Gateway(u16),
-    /// HTTP 200 with HTML.
     Html,
     /// A response of this many bytes.
     Huge(usize),
-    /// No response.
     Silence,
     /// The connection is reset before the response body.
     LoseResponse,
@@ -41,28 +39,26 @@ impl Fault {
     }
 }
 
-/// Pending faults, by action.
 #[derive(Default)]
 pub(super) struct Faults(Mutex<VecDeque<(String, Fault)>>);
 
 impl Faults {
     pub fn add(&self, action: &str, fault: &Fault, times: usize) {
-        let mut faults = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut faults = lock(&self.0);
         faults.extend(std::iter::repeat_n((action.to_owned(), fault.clone()), times));
     }
 
     pub fn clear(&self) {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).clear();
+        lock(&self.0).clear();
     }
 
     pub fn take(&self, action: &str) -> Option<Fault> {
-        let mut faults = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut faults = lock(&self.0);
         let index = faults.iter().position(|(of, _)| of == action)?;
         faults.remove(index).map(|(_, fault)| fault)
     }
 }
 
-/// Applies `fault` to the normal `response`.
 pub(super) async fn respond(fault: Fault, response: String) -> HttpResponse {
     match fault {
         Fault::Refuse(code) => {

@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use std::net::{SocketAddr, TcpListener};
 use std::os::fd::AsFd;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use actix_web::dev::{Server, ServerHandle};
@@ -22,6 +22,7 @@ use super::response::{ApiError, Fields, success};
 use super::spec::{QueueSpec, TopicSpec};
 use crate::cmq::signature::{self, Target};
 use crate::cmq::{Credentials, DEFAULT_PATH, MAX_BATCH_MESSAGES, MAX_MESSAGE_BYTES, Parameters};
+use crate::support::sync::lock;
 
 /// Largest request: a full batch of the largest bodies, each byte percent-encoded.
 const MAX_REQUEST_BYTES: usize = 3 * MAX_BATCH_MESSAGES * MAX_MESSAGE_BYTES + (1 << 16);
@@ -37,9 +38,7 @@ pub struct EmulatorOptions {
     pub listen: SocketAddr,
     /// Signatures are checked against these credentials. `None` accepts every request.
     pub credentials: Option<Credentials>,
-    /// Queues that exist from the start.
     pub queues: Vec<QueueSpec>,
-    /// Topics that exist from the start.
     pub topics: Vec<TopicSpec>,
 }
 
@@ -61,11 +60,11 @@ impl Shared {
     }
 
     fn broker(&self) -> MutexGuard<'_, Broker> {
-        self.broker.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.broker)
     }
 
     fn arrivals(&self, queue: &str) -> Arc<Notify> {
-        let mut arrivals = self.arrivals.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut arrivals = lock(&self.arrivals);
         arrivals.entry(queue.to_owned()).or_default().clone()
     }
 }
@@ -78,7 +77,6 @@ pub struct Emulator {
 }
 
 impl Emulator {
-    /// Binds the address and starts serving in the background.
     pub fn start(options: EmulatorOptions) -> std::io::Result<Self> {
         let listener = TcpListener::bind(options.listen)?;
         let address = listener.local_addr()?;
@@ -113,12 +111,10 @@ impl Emulator {
         f(&mut self.shared.broker(), now)
     }
 
-    /// Makes the next `times` requests for `action` fail.
     pub fn inject(&self, action: &str, fault: &Fault, times: usize) {
         self.shared.faults.add(action, fault, times);
     }
 
-    /// Clears all pending faults.
     pub fn heal(&self) {
         self.shared.faults.clear();
     }
@@ -127,13 +123,11 @@ impl Emulator {
         self.shared.requests.load(Ordering::Relaxed)
     }
 
-    /// Changes the credentials that signatures are checked against.
     pub fn set_credentials(&self, credentials: Option<Credentials>) {
-        let mut current = self.shared.credentials.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut current = lock(&self.shared.credentials);
         *current = credentials;
     }
 
-    /// Stops the server and aborts requests in flight.
     pub async fn stop(self) {
         self.handle.stop(false).await;
     }
@@ -243,7 +237,7 @@ async fn handle(
         return Err(ApiError::parameters(10410, text));
     }
     let action = parameters.get("Action").ok_or_else(|| ApiError::missing("Action"))?;
-    let credentials = shared.credentials.lock().unwrap_or_else(PoisonError::into_inner).clone();
+    let credentials = lock(&shared.credentials).clone();
     if let Some(credentials) = credentials {
         authenticate(request, parameters, &credentials, shared.now())?;
     }

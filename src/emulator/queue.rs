@@ -6,7 +6,6 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 
-/// Milliseconds since the Unix epoch.
 pub type UnixMillis = u64;
 
 /// Limit on a queue's invisible messages (documentation of product 1111).
@@ -29,7 +28,6 @@ pub struct Attributes {
     /// Limit on the total body size of one send request. The documentation says 64 KB on one page
     /// and 1 MB on another. No action reads or sets this limit.
     pub max_batch_bytes: u32,
-    /// The queue's capacity.
     pub max_messages: u32,
 }
 
@@ -172,7 +170,6 @@ impl Queue {
         self.attributes = attributes;
     }
 
-    /// Whether the queue can hold `count` more messages.
     pub fn has_capacity(&mut self, now: UnixMillis, count: usize) -> bool {
         self.advance(now);
         self.messages.len() + count <= self.attributes.max_messages as usize
@@ -281,7 +278,6 @@ impl Queue {
         }
     }
 
-    /// When the oldest message that is not deleted was sent.
     pub fn oldest_sent_at(&self) -> Option<UnixMillis> {
         self.messages.values().next().map(|message| message.sent_at)
     }

@@ -1,5 +1,3 @@
-//! Builds responses in CMQ's wire format.
-
 use serde::Serialize;
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
@@ -98,7 +96,6 @@ impl From<BrokerError> for ApiError {
     }
 }
 
-/// The fields of a response that depend on the action.
 #[derive(Serialize)]
 #[serde(untagged, rename_all_fields = "camelCase")]
 pub enum Fields {

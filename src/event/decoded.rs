@@ -1,5 +1,3 @@
-//! The result of decoding.
-
 use std::sync::Arc;
 
 use chrono::{DateTime, Utc};

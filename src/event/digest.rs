@@ -33,7 +33,6 @@ impl Digest {
         Ok(Self(hash.finalize().into()))
     }
 
-    /// The digest of an event without the `ignored` fields of its payload.
     pub fn without(
         ignored: &[Pointer],
         event_type: &str,

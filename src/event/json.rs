@@ -13,7 +13,6 @@ use super::malformed::Malformed;
 /// Deepest nesting of arrays and objects.
 pub const MAX_DEPTH: usize = 128;
 
-/// A JSON value with its source text.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Json<'a> {
     /// The text of this value, without surrounding white space.
@@ -62,7 +61,6 @@ impl<'a> Json<'a> {
         start..start + self.text.len()
     }
 
-    /// The kind of value, for messages.
     pub fn kind(&self) -> &'static str {
         match self.node {
             Node::Null => "null",
@@ -85,7 +83,6 @@ pub fn parse(text: &str) -> Result<Json<'_>, Malformed> {
     TreeBuilder { text, position: 0 }.value(0)
 }
 
-/// `text` as a JSON string.
 pub fn quote(text: &str) -> String {
     serde_json::to_string(text).expect("a string can always be serialized")
 }

@@ -1,5 +1,3 @@
-//! The decoding error.
-
 /// Why a body is not a valid event. The reason never quotes the body.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]

@@ -1,5 +1,3 @@
-//! The data of an event.
-
 use base64::prelude::{BASE64_STANDARD, Engine};
 use serde::de::DeserializeOwned;
 

@@ -23,7 +23,6 @@ pub struct Pointer {
 )]
 pub struct PointerError(String);
 
-/// Appends an escaped field name to the pointer `parent`.
 pub fn child_pointer(parent: &str, field: &str) -> String {
     format!("{parent}/{}", field.replace('~', "~0").replace('/', "~1"))
 }

@@ -32,7 +32,6 @@ pub enum EventTimeSource {
     },
 }
 
-/// The layout of most Snowflake ids.
 fn default_shift_bits() -> u32 {
     22
 }

@@ -177,7 +177,6 @@ impl Timestamp {
     }
 }
 
-/// The number of digits at the start of `text`.
 fn digits(text: &str) -> usize {
     text.bytes().take_while(u8::is_ascii_digit).count()
 }

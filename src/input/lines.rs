@@ -34,7 +34,6 @@ pub struct Lines {
     /// The last line ended in CR, so an LF that follows belongs to it.
     after_cr: bool,
     pushed_back: Option<Vec<u8>>,
-    /// The number of the line returned last.
     pub number: usize,
 }
 

@@ -8,9 +8,7 @@ use super::lines::{BOM, Lines, ReadError};
 use super::syntax::{self, Syntax};
 use crate::cmq::MAX_MESSAGE_BYTES;
 
-/// One message of an event file.
 pub struct Message {
-    /// The line on which the message starts.
     pub line: usize,
     pub body: Vec<u8>,
     /// Set for a line that is in none of the known formats.
@@ -126,7 +124,6 @@ fn append(body: &mut Vec<u8>, line: &[u8], first_line: usize) -> Result<(), Read
     Ok(())
 }
 
-/// Gives a parser one line at a time, and adds each line it asks for to the message.
 struct Feed<'a> {
     lines: &'a mut Lines,
     message: &'a mut Message,

@@ -53,7 +53,6 @@ impl Operations {
     }
 }
 
-/// The hold reason for a message while an operator corrects it.
 fn reason_during_correction(message: &HeldMessage) -> HoldReason {
     match hold_reason(message) {
         // These reasons already prevent automatic retries.

@@ -1,5 +1,3 @@
-//! Compares two JSON documents.
-
 use std::borrow::Cow;
 use std::collections::HashMap;
 
@@ -17,7 +15,6 @@ pub struct Difference {
 /// The comparison stops after this many differences.
 pub const MAX_DIFFERENCES: usize = 200;
 
-/// Returns up to [`MAX_DIFFERENCES`] differences, in the order of `applied`.
 pub fn differences(applied: &Json<'_>, incoming: &Json<'_>) -> Vec<Difference> {
     let mut found = Vec::new();
     compare(String::new(), Some(applied), Some(incoming), &mut found);

@@ -1,5 +1,3 @@
-//! Discards a held message.
-
 use super::operations::Operations;
 use super::outcome::DiscardOutcome;
 use crate::event::DecodedEvent;

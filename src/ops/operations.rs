@@ -1,5 +1,3 @@
-//! State and helpers shared by all operator actions.
-
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,7 +12,6 @@ use crate::store::{
     DbConnection, HeldMessage, HeldUpdate, Store, recheck_held_copies, update_held,
 };
 
-/// Timeout for applying one event.
 pub(super) const APPLY_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The entry point for operator actions, shared by the CLI and the admin UI.
@@ -24,7 +21,6 @@ pub struct Operations {
     /// Keyed by event type.
     pub executors: BTreeMap<String, Arc<BatchExecutor>>,
     pub queues: Vec<Queue>,
-    /// The names of the configured targets.
     pub targets: Vec<String>,
 }
 
@@ -40,7 +36,6 @@ impl Operations {
         }
     }
 
-    /// Decodes the event in a held message.
     pub fn event(&self, message: &HeldMessage) -> Result<DecodedEvent, String> {
         self.envelope(message)?
             .read_held(&message.body, &message.message_id, message.element_index())

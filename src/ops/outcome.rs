@@ -1,5 +1,3 @@
-//! The results of retrying and discarding a held message.
-
 use crate::outcome::HoldReason;
 
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -12,7 +12,6 @@ use crate::store::{Operator, inspect};
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ReapplyOutcome {
     Applied,
-    /// The event was already reapplied with the same note.
     AlreadyReapplied,
     /// Nothing was changed.
     Refused(String),

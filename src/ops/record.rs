@@ -19,7 +19,6 @@ pub fn event_state(record: &EventRecord) -> &'static str {
     }
 }
 
-/// Formats a stored UTC timestamp as RFC 3339.
 pub fn format_time(time: NaiveDateTime) -> String {
     format_time_utc(time.and_utc())
 }

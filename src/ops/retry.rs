@@ -1,5 +1,3 @@
-//! Retries a held message, optionally with a corrected payload.
-
 use super::operations::{APPLY_TIMEOUT, Operations, hold_reason};
 use super::outcome::RetryOutcome;
 use crate::event::DecodedEvent;
@@ -87,7 +85,6 @@ impl Operations {
         }
     }
 
-    /// Records a failed attempt with the original payload.
     fn record_failure(
         &self,
         message: &HeldMessage,

@@ -1,5 +1,3 @@
-//! Finds an event's unsent outbox messages.
-
 use diesel::result::QueryResult;
 
 use crate::outbox::message_key;

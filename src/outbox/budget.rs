@@ -20,7 +20,6 @@ pub type MemoryPermit = OwnedSemaphorePermit;
 #[derive(Clone)]
 pub struct TargetBudgets {
     by_target: Arc<HashMap<String, Budget>>,
-    /// The size of each budget.
     kib: usize,
 }
 

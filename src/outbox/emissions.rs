@@ -1,22 +1,22 @@
 //! Collects emitted messages and derives their idempotency keys.
 
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 
 use sha2::{Digest as _, Sha256};
 
 use crate::store::{Emission, HASH_BYTES, Hash};
+use crate::support::sync::lock;
 
-/// The messages emitted in one transaction, in order.
 #[derive(Debug, Default)]
 pub struct Emissions(Mutex<Vec<Emission>>);
 
 impl Emissions {
     pub fn add(&self, emission: Emission) {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).push(emission);
+        lock(&self.0).push(emission);
     }
 
     pub fn take(&self) -> Vec<Emission> {
-        std::mem::take(&mut self.0.lock().unwrap_or_else(PoisonError::into_inner))
+        std::mem::take(&mut lock(&self.0))
     }
 }
 

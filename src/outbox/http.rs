@@ -13,13 +13,11 @@ use sha2::Sha256;
 use super::message::{Outcome, Outgoing};
 use crate::support::http::{Connections, with_causes};
 
-/// How much of a response body is read.
 const MAX_RESPONSE_BYTES: usize = 4 << 10;
 /// How much of an error response is stored for operators.
 const EXCERPT_CHARS: usize = 500;
 /// Shorter values are not redacted, because they would match inside ordinary words.
 const MIN_SECRET_BYTES: usize = 4;
-/// Upper limit for `Retry-After`.
 const MAX_RETRY_AFTER: Duration = Duration::from_secs(3_600);
 
 /// An HTTP target.
@@ -188,7 +186,6 @@ fn outcome(status: StatusCode, reason: String, wait: Duration) -> Outcome {
     }
 }
 
-/// Parses `Retry-After`, which is a number of seconds or an HTTP date.
 fn retry_after(value: &HeaderValue, now: DateTime<Utc>) -> Option<Duration> {
     let text = value.to_str().ok()?;
     let wait = match text.parse() {

@@ -1,5 +1,3 @@
-//! An outgoing message, and the outcome of sending it.
-
 use std::time::Duration;
 
 use chrono::{NaiveDateTime, SecondsFormat};
@@ -7,7 +5,6 @@ use chrono::{NaiveDateTime, SecondsFormat};
 use crate::event::{SpanIds, TraceParent, Tracing, hex};
 use crate::store::{Emission, Hash, NewOutboxMessage, OutboxMessage};
 
-/// A message that is ready to send.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Outgoing {
     /// The idempotency key, which is the same for every attempt.
@@ -82,7 +79,6 @@ impl Outgoing {
     }
 }
 
-/// The result of one attempt to send a message.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Outcome {
     Sent,

@@ -8,7 +8,6 @@ use super::target::{Place, Target};
 use crate::cmq::{Client, CmqError, CredentialProvider, Endpoint, ErrorClass, MAX_BATCH_MESSAGES};
 use crate::support::http::{Connections, with_causes};
 
-/// The client for one target.
 pub enum Transport {
     Queue(Client, String),
     Topic(Client, String),
@@ -38,7 +37,6 @@ impl Transport {
         })
     }
 
-    /// The maximum number of messages per request.
     pub fn max_batch(&self) -> usize {
         match self {
             Self::Queue(..) | Self::Topic(..) => MAX_BATCH_MESSAGES,

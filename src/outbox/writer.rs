@@ -11,7 +11,6 @@ use super::emissions::message_key;
 use super::target::Target;
 use crate::store::{Emission, NewOutboxMessage};
 
-/// The outbox messages of one transaction.
 #[derive(Default)]
 pub struct OutboxBatch {
     pub rows: Vec<NewOutboxMessage>,
@@ -22,7 +21,6 @@ pub struct OutboxBatch {
 /// Turns emitted messages into rows, and passes them to the relay after commit. Cheap to clone.
 #[derive(Clone)]
 pub struct OutboxWriter {
-    /// Lease duration by target name.
     leases: Arc<HashMap<String, Duration>>,
     /// Lease duration for unconfigured targets. With `None`, emitting to one is an error.
     default_lease: Option<Duration>,

@@ -1,5 +1,3 @@
-//! The public builder for a service.
-
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 

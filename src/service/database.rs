@@ -173,7 +173,6 @@ pub(super) fn migrate_application(
     Ok(applied)
 }
 
-/// Whether [`check_retention`] stores the policy.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum RetentionMode {
     /// Store the policy, which takes effect immediately.

@@ -1,5 +1,3 @@
-//! The error type for starting and running a service.
-
 use std::net::SocketAddr;
 
 use crate::cmq::{CmqError, ProviderError};

@@ -15,7 +15,6 @@ pub(crate) fn id_changes(store: &Store, config: &Config) -> Vec<Problem> {
     })
 }
 
-/// Records the current id settings, and logs each change.
 pub(super) fn record(store: &Store, config: &Config) {
     let record = |queue: &Queue| {
         let (name, settings) = (queue.name.as_str(), queue.envelope.id_settings());

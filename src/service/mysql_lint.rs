@@ -9,7 +9,7 @@ use diesel::{QueryableByName, RunQueryDsl};
 
 use crate::config::{Config, Problem};
 use crate::sql::{Routine, Statement, Table};
-use crate::store::{Store, TransactionError};
+use crate::store::{Store, TextRow, TransactionError};
 
 /// The most procedures that are read for one statement.
 const MAX_PROCEDURES: usize = 32;
@@ -37,20 +37,14 @@ pub fn warnings(store: &Store, config: &Config) -> Vec<Problem> {
     problems
 }
 
-#[derive(QueryableByName)]
-struct GlobalMode {
-    #[diesel(sql_type = Text)]
-    modes: String,
-}
-
 fn quotes(store: &Store, statement: &Statement) -> Option<String> {
     let quoted = statement.double_quoted().join(", ");
     if quoted.is_empty() {
         return None;
     }
-    let query = diesel::sql_query("SELECT @@GLOBAL.sql_mode AS modes");
-    let server = match store.read_here(|tx| query.get_result::<GlobalMode>(tx)) {
-        Ok(GlobalMode { modes }) if !modes.contains("ANSI_QUOTES") => return None,
+    let query = diesel::sql_query("SELECT @@GLOBAL.sql_mode AS sentence");
+    let server = match store.read_here(|tx| query.get_result::<TextRow>(tx)) {
+        Ok(TextRow { text: modes }) if !modes.contains("ANSI_QUOTES") => return None,
         Ok(_) => "although the server's sql_mode has ANSI_QUOTES".to_owned(),
         Err(error) => format!("and could not read the server's sql_mode ({error})"),
     };
@@ -67,7 +61,7 @@ fn procedures(store: &Store, statement: &Statement) -> Vec<String> {
     for index in 0..MAX_PROCEDURES {
         let Some(procedure) = queue.get(index).cloned() else { break };
         let verb = if index == 0 { "calls" } else { "indirectly calls" };
-        let subject = format!("{verb} the procedure {}", quoted_name(&procedure));
+        let subject = format!("{verb} the procedure {}", procedure.backquoted());
         let unread = |reason: &str| {
             format!(
                 "{subject}, which hapax could not read ({reason}); make sure that it uses no \
@@ -147,11 +141,6 @@ where
 
 /// Uses SHOW, because `information_schema.routines` can drop the escapes from string literals.
 fn definition(store: &Store, procedure: &Table) -> Result<Definition, TransactionError> {
-    let query = diesel::sql_query(format!("SHOW CREATE PROCEDURE {}", quoted_name(procedure)));
+    let query = diesel::sql_query(format!("SHOW CREATE PROCEDURE {}", procedure.backquoted()));
     store.read_here(|tx| query.get_result(tx))
-}
-
-fn quoted_name(procedure: &Table) -> String {
-    let parts = procedure.schema.iter().chain([&procedure.name]);
-    parts.map(|part| format!("`{}`", part.replace('`', "``"))).collect::<Vec<_>>().join(".")
 }

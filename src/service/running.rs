@@ -84,7 +84,6 @@ impl RunningService {
         _ = self.ended().await;
     }
 
-    /// Starts a drain without waiting for it.
     pub(crate) fn request_drain(&self) {
         // Sending fails only if the service has already stopped.
         _ = self.shutdown_tx.send(());

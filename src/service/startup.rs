@@ -1,5 +1,3 @@
-//! Creates and starts a service's components.
-
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -23,7 +21,6 @@ use crate::telemetry::{Observer, Traces};
 /// How long the admin UI waits for a database connection.
 const ADMIN_CONNECTION_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The validated inputs for starting a service.
 pub(super) struct Plan {
     pub(super) config: Config,
     pub(super) registry: Registry,
@@ -102,13 +99,7 @@ pub(super) async fn start_components(
         received,
     });
     let (supervisor, router) = (actors.supervisor(), actors.status_handle());
-    state.set_running(RuntimeHandles {
-        supervisor,
-        router,
-        event_types,
-        read_store: reading,
-        ops,
-    });
+    state.set_running(RuntimeHandles { supervisor, router, event_types, read_store: reading, ops });
     Ok(Started { actors, exporter, drain_timeout })
 }
 

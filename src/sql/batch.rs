@@ -13,7 +13,6 @@ use super::tree::{self, Shape};
 /// The parameter that stands for a whole batch, as a JSON array.
 pub const BATCH: &str = "batch";
 
-/// The form in which part of a statement reads the batch.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Form {
     Events,

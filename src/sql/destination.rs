@@ -4,10 +4,8 @@ use sqlparser::ast::{Expr, ObjectName, TableFactor, TableWithJoins};
 
 use super::tree::{self, Shape};
 
-/// A table or procedure as the statement names it.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Table {
-    /// The schema, if the name is qualified.
     pub schema: Option<String>,
     /// The name, without quotes and in its original case.
     pub name: String,
@@ -19,6 +17,15 @@ impl Table {
         let name = parts.pop().unwrap_or_default();
         Self { schema: parts.pop(), name }
     }
+
+    pub fn backquoted(&self) -> String {
+        let parts = self.schema.iter().chain([&self.name]);
+        parts.map(|part| backquote(part)).collect::<Vec<_>>().join(".")
+    }
+}
+
+pub fn backquote(name: &str) -> String {
+    format!("`{}`", name.replace('`', "``"))
 }
 
 /// What determines the type of a value.
@@ -72,7 +79,6 @@ pub struct Use {
 pub struct Scope(pub Vec<(String, Table)>);
 
 impl Scope {
-    /// The scope of a query inside this one.
     pub fn enter<'a>(&self, from: impl IntoIterator<Item = &'a TableWithJoins>) -> Self {
         let mut inner = Self::default();
         from.into_iter().for_each(|tables| inner.add_joined(tables));
@@ -127,7 +133,6 @@ pub struct Operand {
     pub is_clamped: bool,
 }
 
-/// The operands of `expr`, whose own result has `role`.
 pub fn operands(expr: &Expr, role: Role, scope: &Scope) -> Vec<Operand> {
     let mut found = Vec::new();
     collect(expr, (role, false), scope, &mut found);

@@ -77,7 +77,6 @@ pub fn starts_with(tokens: &[Token], pattern: &str) -> bool {
     pattern.split(' ').enumerate().all(|(at, word)| tokens.get(at).is_some_and(|it| it.is(word)))
 }
 
-/// The positions at which `pattern` occurs.
 pub fn find(tokens: &[Token], pattern: &str) -> impl Iterator<Item = usize> {
     (0..tokens.len()).filter(move |at| starts_with(&tokens[*at..], pattern))
 }

@@ -23,7 +23,6 @@ pub fn lint(statements: &[(&Statement, bool)]) -> Vec<String> {
     warnings
 }
 
-/// The parameters as the user named them.
 fn names(statement: &Statement) -> Vec<&str> {
     statement.tokens.iter().filter_map(Token::parameter).collect()
 }

@@ -20,6 +20,8 @@ mod tree;
 mod uses;
 
 pub use self::batch::BATCH;
+#[cfg(feature = "mysql")]
+pub use self::destination::backquote;
 pub use self::destination::{Destination, Role, Table, Use};
 pub use self::lexer::Dialect;
 pub use self::lint::lint;

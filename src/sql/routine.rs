@@ -9,7 +9,6 @@ use super::lexer::{Dialect, Kind, Token, contains, find, starts_with, tokenize};
 /// What a procedure does that matters to the transaction and session that call it.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Routine {
-    /// The statements that end a transaction.
     pub transaction_control: BTreeSet<&'static str>,
     /// The session variables, in lowercase and with the `@`.
     pub variables: BTreeSet<String>,
@@ -56,7 +55,6 @@ impl Routine {
     }
 }
 
-/// The procedures named after CALL.
 pub fn calls(tokens: &[Token]) -> impl Iterator<Item = Table> {
     find(tokens, "CALL").filter_map(|at| match &tokens[at + 1..] {
         [schema, dot, name, ..] if dot.is(".") => {

@@ -8,13 +8,11 @@ use super::destination::{Destination, Table, Use};
 use super::lexer::{Dialect, Kind, Token, find, starts_with, tokenize};
 use super::{routine, schema};
 
-/// Why a statement is refused.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum StatementError {
     /// The statement has only whitespace and comments.
     #[error("the statement is empty")]
     Empty,
-    /// A second statement follows.
     #[error("the string has more than one statement; write a list: sql = [\"…\", \"…\"]")]
     SeveralStatements,
     /// A string, quoted name or comment does not end.
@@ -36,7 +34,6 @@ pub enum StatementError {
     SessionVariable(String),
 }
 
-/// A part of a statement's text.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Piece {
     /// SQL as the user wrote it, including comments.
@@ -46,7 +43,6 @@ pub enum Piece {
 }
 
 impl Piece {
-    /// The name, if this is a parameter.
     pub fn parameter(&self) -> Option<&str> {
         match self {
             Self::Parameter(name) => Some(name),
@@ -55,7 +51,6 @@ impl Piece {
     }
 }
 
-/// What a statement does.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Verb {
     /// INSERT, UPDATE, DELETE, REPLACE or MERGE, which report a number of changed rows.
@@ -128,7 +123,6 @@ impl Statement {
         self.pieces.iter().filter_map(Piece::parameter)
     }
 
-    /// The text, with each parameter replaced by the result of `replace`.
     pub fn sql(&self, mut replace: impl FnMut(&str) -> String) -> String {
         let text = |piece: &Piece| match piece {
             Piece::Text(text) => text.clone(),
@@ -143,7 +137,6 @@ impl Statement {
         self.sql(|_| indexes.next().map(&mut replace).unwrap_or_default())
     }
 
-    /// Whether the statement has a SELECT, or a VALUES list in parentheses.
     pub fn contains_query(&self) -> bool {
         self.tokens.iter().any(|token| token.is("SELECT") || token.depth > 0 && token.is("VALUES"))
     }
@@ -158,17 +151,14 @@ impl Statement {
         self.verb
     }
 
-    /// Whether the statement is a query or has a RETURNING clause.
     pub fn returns_rows(&self) -> bool {
         self.verb == Verb::Query || self.has_clause("RETURNING")
     }
 
-    /// Whether the statement runs once for a whole batch.
     pub fn uses_batch(&self) -> bool {
         self.parameter_names().any(|name| name == BATCH)
     }
 
-    /// Whether the outermost query has an ORDER BY.
     pub fn is_ordered(&self) -> bool {
         self.has_clause("ORDER BY")
     }
@@ -179,12 +169,10 @@ impl Statement {
         self.is_ordered() && !endings.iter().any(|ending| self.has_clause(ending))
     }
 
-    /// Whether `word` is the first token, ignoring case.
     pub fn begins_with(&self, word: &str) -> bool {
         starts_with(&self.tokens, word)
     }
 
-    /// Whether the statement names something in a schema, as in `schema.table`.
     pub fn names_schema(&self, schema: &str) -> bool {
         tokenize(&self.sql(|_| "NULL".into()), self.dialect)
             .is_ok_and(|tokens| schema::is_in_tokens(tokens, schema))
@@ -211,7 +199,6 @@ impl Statement {
             .any(|(at, it)| it == name && self.analysis.nulls.contains(&at))
     }
 
-    /// Whether the database reads this parameter as a JSON document.
     pub fn reads_as_json(&self, name: &str) -> bool {
         let uses = self.parameter_names().zip(self.uses()).filter(|(it, _)| *it == name);
         uses.flat_map(|(_, usage)| usage).any(|it| it.destination == Destination::JsonDocument)
@@ -223,7 +210,6 @@ impl Statement {
         names.filter(|(at, _)| self.analysis.keys.contains(at)).map(|(_, name)| name).collect()
     }
 
-    /// The parameters after the first WHERE, in order.
     pub fn where_parameters(&self) -> impl Iterator<Item = &str> {
         self.parameter_names().skip(self.parameters_before_where())
     }
@@ -244,7 +230,6 @@ impl Statement {
         &self.analysis.uses
     }
 
-    /// The procedure that a CALL statement names.
     pub fn procedure(&self) -> Option<Table> {
         routine::calls(&self.tokens).next().filter(|_| self.begins_with("CALL"))
     }

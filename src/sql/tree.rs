@@ -105,7 +105,6 @@ pub fn is_rounding(function: &str) -> bool {
     matches!(function, "round" | "floor" | "ceil" | "ceiling" | "truncate" | "trunc")
 }
 
-/// The positional arguments of a call.
 pub fn arguments(arguments: &FunctionArguments) -> Vec<&Expr> {
     match arguments {
         FunctionArguments::List(list) => list.args.iter().map_while(positional).collect(),
@@ -129,7 +128,6 @@ pub fn last_name(name: &ObjectName) -> String {
     parts(name).pop().unwrap_or_default().to_lowercase()
 }
 
-/// Whether any expression in `node` passes `test`.
 pub fn has_expr(node: &impl Visit, test: impl Fn(&Expr) -> bool) -> bool {
     let visit =
         |it: &Expr| if test(it) { ControlFlow::Break(()) } else { ControlFlow::Continue(()) };
@@ -171,7 +169,6 @@ pub fn members(expr: &Expr) -> Vec<&Expr> {
     }
 }
 
-/// The columns that an assignment sets, with their values.
 pub fn assigned(Assignment { target, value }: &Assignment) -> Vec<(&ObjectName, &Expr)> {
     match (target, value) {
         (AssignmentTarget::ColumnName(column), _) => vec![(column, value)],

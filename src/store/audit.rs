@@ -1,5 +1,3 @@
-//! The audit log of operator actions.
-
 use chrono::NaiveDateTime;
 use diesel::prelude::*;
 
@@ -15,7 +13,6 @@ pub enum AuditAction {
     Resumed,
     /// Held or outbox messages were scheduled for an immediate retry.
     Retried,
-    /// An event was reapplied.
     Reapplied,
 }
 

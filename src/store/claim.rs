@@ -31,7 +31,6 @@ pub fn claim(
     Ok(claims.iter().map(result).collect())
 }
 
-/// Stores the payloads of events that this transaction has claimed.
 pub fn store_payloads<'a>(
     tx: &mut DbConnection,
     payloads: impl Iterator<Item = (EventKey, &'a str)>,

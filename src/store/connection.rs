@@ -140,7 +140,6 @@ connections! {
     "mysql" mysql Mysql MysqlConnection;
 }
 
-/// The nesting depth of open transactions.
 pub(super) fn transaction_depth<C: diesel::Connection>(connection: &mut C) -> QueryResult<u32> {
     let status = C::TransactionManager::transaction_manager_status_mut(connection);
     Ok(status.transaction_depth()?.map_or(0, Into::into))

@@ -173,7 +173,6 @@ impl MigrationSource<MultiBackend> for Borrowed<'_> {
     }
 }
 
-/// The error message for [`TablesState::Newer`].
 pub fn newer_tables_message(version: i32) -> String {
     format!(
         "hapax's tables were made by a newer hapax (table version {version}; this build supports \

@@ -31,6 +31,7 @@ pub(crate) use audit::{
     AuditAction, AuditEntry, find_audit_entries, recent_audit_entries, record_audit,
 };
 pub(crate) use backend::info::BackendInfo;
+pub(crate) use backend::rows::{NumberRow, TextRow};
 pub(crate) use backend::script::{Failure, Plan, StatementOutput, Step, StepValues};
 pub(crate) use backend::traits::Column;
 pub(crate) use claim::{claim, purge_payloads, revoke_claim, store_payloads};

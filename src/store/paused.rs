@@ -13,11 +13,9 @@ use super::text::{Decoded, storable};
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum PauseSubject {
-    /// A paused queue is not polled.
     Queue(String),
     /// Events of a paused type are held without an attempt.
     EventType(String),
-    /// Nothing is sent to a paused target.
     Target(String),
 }
 
@@ -96,7 +94,6 @@ pub fn resume(
     Ok(true)
 }
 
-/// The paused targets, with the time when each was paused.
 pub fn paused_targets(
     tx: &mut DbConnection,
     consumer: &str,

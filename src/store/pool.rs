@@ -18,7 +18,6 @@ use super::types::{Abort, Aborted, DatabaseError, ErrorClass, TxContext};
 use super::url::DatabaseUrl;
 use crate::event::Zone;
 
-/// The default timeout for getting a connection.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Does not cover transactions that apply events, which set their own timeout.
 const STATEMENT_TIMEOUT: Duration = Duration::from_secs(30);

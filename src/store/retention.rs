@@ -96,7 +96,6 @@ pub fn lock_event_type(tx: &mut DbConnection, consumer: &str, event_type: &str) 
     diesel::update(row).set(t::event_type.eq(t::event_type)).execute(tx).map(drop)
 }
 
-/// All event types for which `consumer` has ever had an applier.
 pub fn event_types(tx: &mut DbConnection, consumer: &str) -> QueryResult<Vec<String>> {
     let known = t::table.filter(t::consumer.eq(consumer)).order(t::event_type);
     let names: Vec<Decoded> = known.select(t::event_type).load(tx)?;

@@ -37,7 +37,6 @@ impl Scratch {
         Err(Error::QueryBuilderError(text.into()))
     }
 
-    /// Drops the schema and its contents.
     pub fn remove(&self, parent: &mut DbConnection) -> QueryResult<()> {
         parent.backend().drop_scratch_schema(&self.name, &self.url.connection_string())
     }

@@ -1,5 +1,3 @@
-//! Queries about the database server.
-
 use super::connection::DbConnection;
 use super::pool::Store;
 use crate::event::Zone;

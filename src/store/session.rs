@@ -1,6 +1,6 @@
 //! A pooled connection and the life cycle of its transactions.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use diesel::Connection;
@@ -14,6 +14,7 @@ use super::types::{
     Abort, Aborted, DatabaseError, ErrorClass, NotCommitted, TxContext, classify_common,
 };
 use super::url::DatabaseUrl;
+use crate::support::sync::lock;
 
 pub(super) type TxManager = <DbConnection as Connection>::TransactionManager;
 
@@ -156,7 +157,7 @@ pub fn capture_queries(tx: &mut DbConnection, queries: &Arc<Mutex<Vec<String>>>)
     let queries = queries.clone();
     tx.set_instrumentation(move |event: InstrumentationEvent<'_>| {
         if let InstrumentationEvent::StartQuery { query, .. } = event {
-            queries.lock().unwrap_or_else(PoisonError::into_inner).push(query.to_string());
+            lock(&queries).push(query.to_string());
         }
     });
 }

@@ -17,7 +17,6 @@ pub fn storable(tx: &mut DbConnection, text: &str) -> QueryResult<String> {
     Ok(text)
 }
 
-/// Like [`storable`], for a nullable column.
 pub fn storable_option(tx: &mut DbConnection, text: Option<&str>) -> QueryResult<Option<String>> {
     text.map(|text| storable(tx, text)).transpose()
 }
@@ -43,7 +42,6 @@ impl From<Decoded> for String {
     }
 }
 
-/// Like [`Decoded`], for a nullable column.
 pub struct DecodedOption(pub Option<String>);
 
 impl Queryable<Nullable<Text>, MultiBackend> for DecodedOption {

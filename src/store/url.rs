@@ -10,7 +10,6 @@ use super::backend::info::BackendInfo;
 use super::connection::{BACKENDS, DbConnection, SCHEMES};
 use crate::event::Zone;
 
-/// The URL parameters that select a server or schema.
 #[cfg(feature = "cli")]
 const LOCATION_PARAMETERS: [&str; 5] = ["host", "hostaddr", "options", "port", "unix_socket"];
 
@@ -88,7 +87,6 @@ impl DatabaseUrl {
         self.passwords().iter().fold(text, |text, secret| text.replace(secret, "…"))
     }
 
-    /// The passwords in the user info and the query string.
     pub(crate) fn passwords(&self) -> Vec<String> {
         let Ok(url) = url::Url::parse(self.expose()) else { return Vec::new() };
         let given = url.query_pairs().filter(|(name, _)| name.contains("password"));
@@ -142,7 +140,6 @@ impl DatabaseUrl {
         (!self.kind.is_server && can_create && !file.exists()).then_some(connection_string)
     }
 
-    /// The URL of the scratch schema `name` on the same server.
     pub(super) fn scratch_url(&self, name: &str) -> Self {
         let secret = (self.kind.scratch_url)(self.expose(), name).into();
         Self { secret, ..*self }

@@ -1,5 +1,3 @@
-//! Exponential backoff with jitter.
-
 use std::time::Duration;
 
 use rand::rngs::SmallRng;

@@ -54,7 +54,6 @@ impl CircuitBreaker {
         }
     }
 
-    /// Closes the breaker and resets its backoff.
     pub fn reset(&mut self) {
         self.open = None;
     }

@@ -26,7 +26,6 @@ fn escape(text: &str, keep: &[char]) -> String {
     escaped
 }
 
-/// Escapes a value that must stay on one line.
 #[cfg(feature = "cli")]
 pub fn line(text: &str) -> String {
     escape(text, &[])
@@ -52,7 +51,6 @@ pub fn html(page: &str) -> String {
     escaped
 }
 
-/// Escapes an OpenMetrics label value.
 pub fn label(text: &str) -> String {
     escape(text, &['\n']).replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n")
 }

@@ -41,7 +41,6 @@ pub fn arm(point: FailPoint, action: FailAction) {
     _ = ARMED.set(Armed { point, action, has_fired: AtomicBool::new(false) });
 }
 
-/// The line printed when an armed failpoint is reached.
 pub fn announcement(point: FailPoint) -> String {
     format!("fail point {point:?} reached")
 }

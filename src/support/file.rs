@@ -12,7 +12,6 @@ use encoding_rs::UTF_8;
 /// Size limit for configuration, secret, schema, credential and certificate files.
 const MAX_FILE_BYTES: usize = 16 << 20;
 
-/// Reads a whole file of at most [`MAX_FILE_BYTES`].
 pub fn read_bytes(path: impl AsRef<Path>) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
     File::open(path)?.take(MAX_FILE_BYTES as u64 + 1).read_to_end(&mut bytes)?;

@@ -2,12 +2,14 @@
 
 use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use reqwest::header::{HeaderName, HeaderValue};
 use reqwest::{Client, ClientBuilder, Url};
 use url::Host;
+
+use crate::support::sync::lock;
 
 /// Shorter than the usual server keep-alive timeout.
 const POOL_IDLE_TIMEOUT: Duration = Duration::from_secs(30);
@@ -53,7 +55,6 @@ impl Connections {
         Self::with(MAX_CONNECTION_AGE, is_local, Arc::new(settings))
     }
 
-    /// Creates a separate pool with the same settings.
     pub fn separate_pool(&self) -> Self {
         let settings = self.settings.clone();
         Self::with(self.max_age, self.is_local, settings)
@@ -67,7 +68,7 @@ impl Connections {
 
     /// Returns the current client. In-flight requests on a replaced client run to completion.
     pub fn client(&self) -> Client {
-        let mut current = self.current.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut current = lock(&self.current);
         if current.1.elapsed() >= self.max_age
             && let Ok(client) = client(self.is_local, &self.settings)
         {

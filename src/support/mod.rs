@@ -8,9 +8,9 @@ pub mod failpoint;
 pub mod file;
 pub mod http;
 pub mod signals;
+pub mod sync;
 pub mod urlencoded;
 
-/// Extracts the message from a panic payload.
 pub fn panic_text(panic: &(dyn std::any::Any + Send)) -> &str {
     let text = panic.downcast_ref::<&str>().copied();
     text.or_else(|| panic.downcast_ref::<String>().map(String::as_str)).unwrap_or("no reason given")

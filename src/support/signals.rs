@@ -1,5 +1,3 @@
-//! Signals that ask the process to stop.
-
 use tokio::signal::unix::{SignalKind, signal};
 
 /// Waits for SIGTERM or SIGINT and returns its name. A second signal then exits the process

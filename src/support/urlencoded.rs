@@ -3,7 +3,6 @@
 
 use percent_encoding::percent_decode;
 
-/// The decoded names and values of a form, in order.
 pub fn pairs(form: &[u8]) -> impl Iterator<Item = (Vec<u8>, Vec<u8>)> {
     form.split(|byte| *byte == b'&').filter(|pair| !pair.is_empty()).map(|pair| {
         let mut sides = pair.splitn(2, |byte| *byte == b'=').map(decode);
@@ -11,7 +10,6 @@ pub fn pairs(form: &[u8]) -> impl Iterator<Item = (Vec<u8>, Vec<u8>)> {
     })
 }
 
-/// Decodes percent escapes and `+`.
 pub fn decode(encoded: &[u8]) -> Vec<u8> {
     let mut decoded = Vec::with_capacity(encoded.len() + 1);
     for word in encoded.split(|byte| *byte == b'+') {

@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::fmt::{self, Write};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 
 use prometheus_client::encoding::text::encode;
 use prometheus_client::encoding::{EncodeLabelValue, LabelValueEncoder};
@@ -20,6 +20,7 @@ use crate::outcome::HoldReason;
 use crate::scheduler::Status;
 use crate::store::HeldCause;
 use crate::support::escape;
+use crate::support::sync::lock;
 
 /// A queue's counters since the service started.
 #[derive(Debug, Clone, Copy, Default, PartialEq)]
@@ -138,7 +139,6 @@ metrics! {
 }
 
 impl Metrics {
-    /// Records the age at which `queue` expires a message.
     pub fn set_age_limit(&self, queue: &str, seconds: u32) {
         let labels = [("queue", Label::new(queue))];
         self.oldest_age_limit.get_or_create(&labels).set(seconds.into());
@@ -162,10 +162,9 @@ impl Metrics {
     }
 
     fn send_errors(&self) -> MutexGuard<'_, HashMap<String, String>> {
-        self.send_errors.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.send_errors)
     }
 
-    /// A function that counts an empty split message of a queue.
     pub fn empty_message_counter(&self) -> impl Fn(&str) + use<> {
         let counters = self.empty_messages.clone();
         move |queue| _ = counters.get_or_create(&[("queue", Label::new(queue))]).inc()
@@ -175,7 +174,6 @@ impl Metrics {
         self.auth_failures.clone()
     }
 
-    /// The number of events of this type applied since startup.
     pub fn applied(&self, event_type: &str) -> u64 {
         let labels = [("event_type", Label::new(event_type)), ("outcome", Label::new("applied"))];
         self.outcomes.get(&labels).map_or(0, |metric| metric.get())
@@ -298,7 +296,7 @@ impl Metrics {
     }
 
     pub fn set_health_issues(&self, health_issues: &BTreeMap<String, String>) {
-        let mut reported = self.reported_components.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut reported = lock(&self.reported_components);
         reported.extend(health_issues.keys().cloned());
         for component in reported.iter() {
             let is_unhealthy = i64::from(health_issues.contains_key(component));
@@ -318,7 +316,6 @@ impl Metrics {
         self.pool_idle.set(idle.into());
     }
 
-    /// Encodes all metrics in the OpenMetrics text format.
     pub fn render(&self) -> String {
         let mut text = String::new();
         encode(&mut text, &self.registry).expect("writing to a String cannot fail");

@@ -39,7 +39,6 @@ struct Span {
     error: Option<String>,
 }
 
-/// Converts observations to spans.
 pub struct Traces {
     tracing: Tracing,
     spans: mpsc::Sender<Span>,

@@ -1,6 +1,6 @@
 //! Keeps a test's SQL away from the real tables on the same server.
 
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 
 use diesel::connection::{Connection, InstrumentationEvent};
 
@@ -8,6 +8,7 @@ use crate::applier::{AnyApplier, Error, RawEvent, Tx};
 use crate::config::Config;
 use crate::sql::names_schema;
 use crate::store::{DatabaseUrl, Failure, Store, capture_queries};
+use crate::support::sync::lock;
 
 /// Rejects SQL that names or switches to an existing schema, because it would change real tables.
 /// Returns the server's schemas.
@@ -56,7 +57,7 @@ impl AnyApplier for SchemaGuard {
         capture_queries(tx, &queries);
         let applied = applier.apply(tx, events);
         tx.set_instrumentation(|_: InstrumentationEvent<'_>| {});
-        let queries = queries.lock().unwrap_or_else(PoisonError::into_inner);
+        let queries = lock(&queries);
         // diesel appends the bind values to the statement text.
         let statements = || queries.iter().filter_map(|sql| sql.split("-- binds").next());
         match schemas.iter().find(|name| statements().any(|sql| names_schema(sql, name))) {

@@ -3,18 +3,15 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
 use diesel::prelude::*;
-use diesel::sql_types::Text;
 
-use crate::store::{Column, DbConnection, Store, TransactionError};
+use crate::store::{Column, DbConnection, Store, TextRow, TransactionError};
 
-/// Separates the values of a row.
 const SEPARATOR: char = '\u{1f}';
 /// Maximum number of differing rows shown per table.
 const ROWS_SHOWN: usize = 10;
 /// diesel's migration history, excluded because it contains timestamps.
 const HISTORY: &str = "__diesel_schema_migrations";
 
-/// The tables that an applier changes.
 #[derive(Default)]
 pub struct UserTables {
     /// hapax's own tables and the migration history.
@@ -111,21 +108,15 @@ fn rows(
     table: &str,
     columns: &[Column],
 ) -> QueryResult<Vec<Vec<String>>> {
-    #[derive(QueryableByName)]
-    struct Row {
-        #[diesel(sql_type = Text)]
-        line: String,
-    }
     let values = columns.iter().map(|column| column.as_text.clone());
     let join = |all: String, next: String| format!("CONCAT({all}, '{SEPARATOR}', {next})");
     let Some(line) = values.reduce(join) else { return Ok(Vec::new()) };
-    let sql = format!("SELECT {line} AS line FROM {quote}{table}{quote}");
-    let rows: Vec<Row> = diesel::sql_query(sql).load(tx)?;
-    Ok(rows.into_iter().map(|row| row.line.split(SEPARATOR).map(str::to_owned).collect()).collect())
+    let sql = format!("SELECT {line} AS sentence FROM {quote}{table}{quote}");
+    let rows: Vec<TextRow> = diesel::sql_query(sql).load(tx)?;
+    Ok(rows.into_iter().map(|row| row.text.split(SEPARATOR).map(str::to_owned).collect()).collect())
 }
 
 impl Snapshot {
-    /// Adds a row, creating the table in the snapshot if necessary.
     pub fn add<const N: usize>(&mut self, table: &str, row: [(&str, String); N]) {
         let columns = row.iter().map(|(column, _)| (*column).to_owned()).collect();
         let table = self.0.entry(table.to_owned()).or_insert(Table { columns, rows: Vec::new() });

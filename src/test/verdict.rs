@@ -1,5 +1,3 @@
-//! The public result type of a test delivery.
-
 use crate::executor;
 use crate::outcome::HoldReason;
 

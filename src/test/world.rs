@@ -177,7 +177,6 @@ impl World {
         verdicts.into_iter().map(Verdict::of).collect()
     }
 
-    /// A snapshot of the application's tables.
     pub(super) fn tables(&self) -> Result<Snapshot, String> {
         self.user_tables
             .snapshot(&self.store)
@@ -198,7 +197,6 @@ impl World {
     }
 }
 
-/// Messages with their payloads.
 fn sent_messages(tx: &mut Tx, filter: &OutboxFilter) -> QueryResult<Vec<(OutboxMessage, String)>> {
     let sent = list_outgoing(tx, CONSUMER, filter, i64::MAX)?;
     sent.into_iter()

@@ -1,5 +1,3 @@
-//! Static files embedded in the binary.
-
 use std::hash::{DefaultHasher, Hash, Hasher};
 
 use actix_web::HttpResponse;

@@ -1,5 +1,3 @@
-//! The audit log of operator actions.
-
 use maud::{Markup, html};
 use schemars::JsonSchema;
 use serde::Serialize;

@@ -29,7 +29,6 @@ pub fn chart(label: &str, received: &[f64], settled: &[f64]) -> Markup {
     }
 }
 
-/// A bar filled to `fraction` of its length.
 pub fn bar(fraction: f64) -> Markup {
     let fraction = fraction.clamp(0.0, 1.0);
     let class = match fraction {

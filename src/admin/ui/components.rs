@@ -42,13 +42,11 @@ pub fn reason_suffix(t: &Texts, reason: &str) -> Markup {
     }
 }
 
-/// Whether messages held for `reason` need operator action.
 pub fn needs_attention(reason: &str) -> bool {
     let reason = HoldReason::named(reason);
     reason.is_some_and(|reason| reason.is_for_a_person() || reason == HoldReason::UnknownType)
 }
 
-/// Translates a stored audit action.
 pub fn action_text<'a>(t: &Texts, action: &'a str) -> &'a str {
     match action {
         "paused" => t.audit_paused,

@@ -105,12 +105,10 @@ impl PageContext {
         }
     }
 
-    /// Returns the running service and the validated pagination parameter `after`.
     pub fn runtime_and_cursor(&self) -> Result<(Arc<RuntimeHandles>, Option<i64>), PageError> {
         Ok((self.runtime()?, self.fields.number("after").map_err(PageError::BadRequest)?))
     }
 
-    /// The `{id}` path parameter, if it is an integer.
     pub fn path_id(&self) -> Option<i64> {
         self.request.match_info().get("id")?.parse().ok()
     }
@@ -131,7 +129,6 @@ impl PageContext {
         self.principal().is_some_and(|principal| principal.role == Role::Operator)
     }
 
-    /// Whether `admin.operator_token` is configured.
     pub fn has_operator(&self) -> bool {
         self.state.auth.has_operator()
     }

@@ -1,5 +1,3 @@
-//! Looks up an event by ID.
-
 use maud::{Markup, html};
 
 use super::components::{

@@ -1,5 +1,3 @@
-//! Formats numbers, times and URL components.
-
 use chrono::NaiveDateTime;
 
 use super::texts::{Texts, fill};

@@ -5,7 +5,6 @@ use maud::{DOCTYPE, Markup, html};
 use super::assets::{ICON, SCRIPT, STYLE};
 use super::context::PageContext;
 
-/// The navigation entry that a page highlights.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Section {
     Overview,

@@ -1,5 +1,3 @@
-//! Handlers for `/login` and `/logout`.
-
 use actix_web::HttpResponse;
 use actix_web::http::header::{LOCATION, SET_COOKIE};
 

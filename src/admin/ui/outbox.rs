@@ -1,5 +1,3 @@
-//! Pages for outbox targets and their unsent messages.
-
 use maud::{Markup, html};
 use schemars::JsonSchema;
 use serde::Serialize;

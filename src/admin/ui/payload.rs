@@ -83,7 +83,6 @@ pub fn pretty(text: &str) -> String {
     }
 }
 
-/// Renders JSON with the `differences` highlighted.
 pub fn json_block(t: &Texts, text: &str, differences: &[Difference]) -> Markup {
     let marks: Vec<&str> =
         differences.iter().map(|difference| difference.pointer.as_str()).collect();
@@ -95,7 +94,6 @@ pub fn json_block(t: &Texts, text: &str, differences: &[Difference]) -> Markup {
     }
 }
 
-/// Renders a body in any format, truncated to `MAX_SHOWN_BYTES`.
 pub fn message_body(t: &Texts, body: &[u8]) -> Markup {
     let shown = String::from_utf8_lossy(&body[..body.len().min(MAX_SHOWN_BYTES)]);
     let is_truncated = body.len() > MAX_SHOWN_BYTES;

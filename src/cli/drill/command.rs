@@ -1,5 +1,3 @@
-//! Selects and runs drills, and reports their results.
-
 use std::path::{Path, PathBuf};
 
 use clap::Args;

@@ -25,15 +25,12 @@ use crate::store::{
 };
 use crate::support::failpoint::{FailPoint, announcement};
 
-/// Pool size of each worker and of the harness.
 const POOL_SIZE: u32 = 4;
 const STEP_TIMEOUT: Duration = Duration::from_secs(30);
-/// Passes the database URL to a worker.
 const DATABASE_VARIABLE: &str = "HAPAX_DRILL_DATABASE";
 /// A killed worker's message is redelivered after this visibility timeout.
 pub const VISIBILITY_SECONDS: u64 = 2;
 
-/// The scratch database and emulator shared by all drills.
 pub struct Harness {
     directory: tempfile::TempDir,
     scratch: Scratch,
@@ -89,7 +86,6 @@ impl Harness {
         parent.run_alone(|connection| scratch.remove(connection))?.map_err(Failure::runtime)
     }
 
-    /// Creates the queues and the account for one drill.
     pub fn fixture(&self, number: i64) -> Result<Fixture<'_>> {
         let queue = format!("drill-{number}");
         let spec = format!("{queue}:visibility_timeout={VISIBILITY_SECONDS}");
@@ -103,7 +99,6 @@ impl Harness {
         Ok(Fixture { harness: self, number, queue, forwarded: RefCell::default() })
     }
 
-    /// Terminates the sessions connected to the scratch database.
     pub fn end_sessions(&self) -> Result<usize> {
         self.with_parent(|parent| self.scratch.end_sessions(parent))
     }
@@ -113,7 +108,6 @@ impl Harness {
     }
 }
 
-/// One drill's queue, account and consumer.
 pub struct Fixture<'a> {
     pub harness: &'a Harness,
     number: i64,
@@ -122,7 +116,6 @@ pub struct Fixture<'a> {
     forwarded: RefCell<Vec<String>>,
 }
 
-/// The queue that the outbox forwards each event to.
 fn target_queue(queue: &str) -> String {
     format!("{queue}-next")
 }
@@ -150,7 +143,6 @@ impl std::fmt::Display for State {
 }
 
 impl Fixture<'_> {
-    /// Builds an event that adds points to this drill's account.
     pub fn event(&self, id: &str, points: i64) -> String {
         let account = self.number;
         format!(
@@ -315,7 +307,6 @@ impl Worker {
         Ok(Self { child, lines })
     }
 
-    /// Waits until the worker is at its fail point.
     pub async fn wait_for(&mut self, point: FailPoint) -> Result {
         let expected = announcement(point);
         let deadline = (Instant::now() + STEP_TIMEOUT).into();
@@ -327,7 +318,6 @@ impl Worker {
         Err(Failure::runtime(format!("the worker did not reach {point:?}")))
     }
 
-    /// Sends SIGKILL and waits for the process to exit.
     pub fn kill(&mut self) {
         _ = self.child.kill();
         _ = self.child.wait();

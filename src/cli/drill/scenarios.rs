@@ -19,7 +19,6 @@ pub struct Drill {
     /// Appears in `--json` output and is matched by `--only`, so it must not change.
     pub name: &'static str,
     pub description: &'static str,
-    /// Whether the drill needs a database server with sessions to terminate.
     pub needs_sessions: bool,
     pub run: for<'a> fn(&'a Fixture<'a>) -> Pin<Box<dyn Future<Output = Outcome> + 'a>>,
 }

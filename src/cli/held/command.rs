@@ -1,5 +1,3 @@
-//! The subcommands of `hapax held`.
-
 use std::path::Path;
 
 use clap::Subcommand;

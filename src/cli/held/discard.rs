@@ -1,5 +1,3 @@
-//! `hapax held discard`
-
 use std::collections::HashSet;
 
 use clap::Args;

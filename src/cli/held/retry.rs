@@ -1,5 +1,3 @@
-//! `hapax held retry`
-
 use std::path::PathBuf;
 
 use clap::Args;

@@ -1,5 +1,3 @@
-//! Selects held messages by filter or by id.
-
 use std::collections::HashSet;
 use std::time::Duration;
 

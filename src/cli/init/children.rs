@@ -46,7 +46,6 @@ pub fn matching_table(
     candidates.max_by_key(|(rank, ..)| *rank).map(|(_, table, found)| (table.to_owned(), found))
 }
 
-/// The parent table and the values that its statement inserts.
 pub struct Parent<'a> {
     pub table: &'a str,
     pub bindings: &'a [Binding],

@@ -1,5 +1,3 @@
-//! Runs `hapax init`: collects the options, writes the file and prints a summary.
-
 use std::path::Path;
 
 use clap::Args;
@@ -144,7 +142,6 @@ fn time_zone(config: &Config, is_reachable: bool, settings: &mut Settings) -> Op
     zone
 }
 
-/// Decodes the samples as the service would.
 fn decode(samples: &[Sample], settings: &mut Settings) -> Result<Vec<DecodedEvent>, String> {
     let decode_with = |settings: &Settings| event_file::decode(samples, &settings.envelope()?);
     let decoded = decode_with(settings).or_else(|reason| {

@@ -15,7 +15,6 @@ const PER_DELIVERY: &str = "sign signature sig nonce noncestr notifytime sentat 
 /// Words that mark a run of digits as a time.
 const TIME_WORDS: &str = "time at ts es timestamp date datetime gmt created updated expires";
 
-/// Whether `name` is in a list of names separated by spaces.
 pub fn is_in(names: &str, name: &str) -> bool {
     names.split(' ').any(|listed| listed == name)
 }
@@ -48,7 +47,6 @@ pub fn is_time(name: &str, value: &Json<'_>) -> bool {
     (2001..2100).contains(&time.year()) && words(name).iter().any(is_time_word)
 }
 
-/// Whether a name is that of an identifier.
 pub fn is_key(name: &str) -> bool {
     let last = words(name).pop().unwrap_or_default();
     is_in("id no sn uuid guid key number seq", &last) || normalize(name).ends_with('号')
@@ -80,7 +78,6 @@ impl<'a> Field<'a> {
         self.pointer.rsplit_once('/').map_or("", |(parent, _)| parent)
     }
 
-    /// The pointer relative to `ancestor`, if the field is below it.
     pub fn below(&self, ancestor: &str) -> Option<&str> {
         self.pointer.strip_prefix(ancestor).filter(|rest| rest.starts_with('/'))
     }
@@ -163,7 +160,6 @@ fn flatten<'a>(json: &'a Json<'a>, parent: &str, depth: usize, fields: &mut Vec<
     }
 }
 
-/// The fields of the first record that pass `test` in every record.
 pub fn common<'a>(
     records: &[&'a Record<'a>],
     test: impl Fn(&Field<'a>) -> bool,

@@ -26,7 +26,6 @@ const POSITIONS: [&str; 3] = ["file pos row", "topic partition offset", "txid ls
 const SEND_TIMES: &str = "ts tsms timestamp";
 const MAX_CANDIDATES: usize = 15;
 
-/// The field that names the changed table, if the events are database changes.
 pub fn changed_table<'a>(records: &[&'a Record<'a>]) -> Option<&'a Field<'a>> {
     let texts = common(records, |field| field.value.as_str().is_some());
     let database = named(&texts, "database db schema databasename")?;
@@ -143,7 +142,6 @@ impl Id {
     }
 }
 
-/// The id that the flags give for an event type.
 pub fn given_id(choices: &Choices, event_type: &str, is_split: bool) -> Option<Id> {
     let prefix = format!("{event_type}=");
     let own: Vec<_> = choices.id.iter().filter_map(|id| id.strip_prefix(&prefix)).collect();
@@ -159,7 +157,6 @@ pub fn given_id(choices: &Choices, event_type: &str, is_split: bool) -> Option<I
     is_given.then_some(Id { pointers, has_message_id: choices.message_id, risk: None })
 }
 
-/// Proposes an id for records of one type.
 pub fn guess_id(
     records: &[&Record<'_>],
     type_pointers: &[String],

@@ -1,5 +1,3 @@
-//! Proposes an envelope for the samples.
-
 use std::collections::BTreeSet;
 
 use toml::Value;
@@ -18,7 +16,6 @@ const TIMES: &str = "occurredat eventtime time es timestamp createdat created cr
 const MAX_EVENTS: usize = 10_000;
 const MAX_FIELDS: usize = 1_000;
 
-/// The samples of one event type, and what was chosen for them.
 struct Group<'a> {
     event_type: String,
     records: Vec<&'a Record<'a>>,

@@ -8,10 +8,8 @@ use crate::store::{BackendInfo, Column};
 
 /// Leaves room for a suffix within PostgreSQL's limit of 63 bytes.
 const MAX_NAME_BYTES: usize = 58;
-/// Prefixes of the tables that belong to hapax and diesel.
 const INTERNAL_PREFIXES: [&str; 5] = ["hapax_", "held_", "outbox_", "processed_event", "__diesel"];
 
-/// A value with its parameter and column.
 #[derive(Clone, Default)]
 pub struct Binding {
     pub scalar: Scalar,
@@ -85,7 +83,6 @@ pub fn create_table(name: &str, bindings: &[Binding], kind: &BackendInfo) -> Str
     format!("CREATE TABLE {name} ({}){options};", columns.join(", "))
 }
 
-/// For each user table, the bindings that it has a column for.
 pub fn bindings_by_table<'a>(
     columns: &'a [Column],
     bindings: &[Binding],
@@ -105,7 +102,6 @@ pub fn bindings_by_table<'a>(
     tables
 }
 
-/// Counts the words of `text` that occur in a table's name.
 pub fn shared_words(text: &str, table: &str) -> usize {
     let words = text.split(|c: char| !c.is_alphanumeric()).filter(|word| word.len() > 2);
     words.filter(|word| table.to_lowercase().contains(&word.to_lowercase())).count()

@@ -60,7 +60,6 @@ pub fn one_or_list<T: Into<Value>>(mut values: Vec<T>) -> Value {
     if values.len() == 1 { values.remove(0).into() } else { values.into() }
 }
 
-/// A TOML key, quoted if necessary.
 pub fn key(name: &str) -> String {
     if !name.is_empty() && name.chars().all(|c| c.is_ascii_alphanumeric() || "_-".contains(c)) {
         return name.to_owned();

@@ -122,7 +122,6 @@ impl Draft {
         Self { event_type, statement, loops, specs, left_out, table: parent.table, children }
     }
 
-    /// The `[[applier]]` section.
     pub fn applier(&self) -> String {
         let mut text = format!("\n[[applier]]\nevent_type = {}\n", toml_string(&self.event_type));
         if !self.left_out.is_empty() {

@@ -49,7 +49,6 @@ pub struct Scalar {
     pub value_type: Option<ValueType>,
     /// The number of samples in which the field has a value.
     pub count: usize,
-    /// The number of samples in which the field is `""`.
     pub empty: usize,
     /// Whether a number in a sample has more digits than a double is sure to keep.
     pub exceeds_double: bool,
@@ -77,7 +76,6 @@ impl Scalar {
 pub struct Array {
     /// The number of samples that contain the array.
     pub count: usize,
-    /// The number of elements in all samples.
     pub elements: usize,
     /// The values in the elements. Their paths have `*` for the index.
     pub values: Values,

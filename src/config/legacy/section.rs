@@ -45,7 +45,6 @@ impl<'a, 't> Section<'a, 't> {
         self.table(key, visit);
     }
 
-    /// Visits each table of the array at `key`.
     pub fn tables(&mut self, key: &str, mut visit: impl FnMut(&mut Section<'_, 't>)) {
         let Some(DeValue::Array(entries)) = self.table.get_mut(key).map(Spanned::get_mut) else {
             return;

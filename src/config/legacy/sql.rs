@@ -76,7 +76,6 @@ impl Parameter {
     }
 }
 
-/// Rewrites the statements of one applier.
 pub struct Rewriter {
     dialect: Dialect,
     parameters: Vec<Parameter>,
@@ -88,7 +87,6 @@ impl Rewriter {
         Self { dialect, parameters, used: BTreeSet::new() }
     }
 
-    /// The parameters that the rewritten statements bind.
     pub fn used(&self) -> impl Iterator<Item = &Parameter> {
         self.parameters.iter().filter(|parameter| self.used.contains(&parameter.name))
     }
@@ -209,7 +207,6 @@ impl Rewriter {
     }
 }
 
-/// A token and its bytes in the statement.
 type Located = (Token, Range<usize>);
 /// Bytes of the statement and their replacement.
 type Edit = (Range<usize>, String);

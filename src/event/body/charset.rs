@@ -58,7 +58,6 @@ impl Charset {
         charset.is_ascii_compatible().then_some(charset)
     }
 
-    /// Whether ASCII text has the same bytes in this charset.
     pub fn is_ascii_compatible(self) -> bool {
         self.0.is_ascii_compatible()
     }
@@ -82,7 +81,6 @@ pub fn decode(body: &[u8], configured: Option<Charset>) -> Result<Cow<'_, str>, 
     }
 }
 
-/// `body` without a leading UTF-8 byte order mark.
 pub fn strip_bom(body: &[u8]) -> &[u8] {
     body.strip_prefix("\u{feff}".as_bytes()).unwrap_or(body)
 }

@@ -1,5 +1,3 @@
-//! The supported body formats, and how to recognize them.
-
 use serde::Deserialize;
 
 use super::{charset, form};
@@ -19,7 +17,6 @@ pub enum Format {
 }
 
 impl Format {
-    /// The format that a body appears to have.
     pub(super) fn sniff(body: &[u8]) -> Option<Self> {
         let body = charset::strip_bom(body).trim_ascii();
         match body.first()? {

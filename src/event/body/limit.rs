@@ -1,5 +1,3 @@
-//! The size limit of decoded messages.
-
 use crate::event::malformed::Malformed;
 
 /// Maximum size of a message after each decoding step: four times the largest CMQ message.

@@ -17,7 +17,6 @@ use crate::event::malformed::Malformed;
 /// Each level of XML can become two levels of JSON: an array and an object.
 const MAX_XML_DEPTH: usize = MAX_DEPTH / 2;
 
-/// The charset in the XML declaration.
 pub fn declared_charset(body: &[u8]) -> Option<Charset> {
     let start = body.utf8_chunks().next()?.valid().trim_start();
     let Event::Decl(declaration) = Reader::from_str(start).read_event().ok()? else { return None };

@@ -1,5 +1,3 @@
-//! Builds a sample body for an envelope.
-
 use quick_xml::escape::escape;
 use serde_json::{Value, json};
 use url::form_urlencoded::Serializer;

@@ -177,7 +177,6 @@ fn text_of(selector: &Selector, scope: Scope<'_>) -> Result<String, Malformed> {
     }
 }
 
-/// Checks the attributes that CloudEvents 1.0 requires.
 fn check_cloudevents(json: &Json<'_>) -> Result<(), Malformed> {
     if json.field("specversion").and_then(Json::as_str) != Some("1.0") {
         return Err(Malformed::new("not a CloudEvent: /specversion is not \"1.0\""));

@@ -1,5 +1,3 @@
-//! The keys of `envelope`, and their defaults.
-
 use std::collections::BTreeMap;
 use std::sync::Arc;
 

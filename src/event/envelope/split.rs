@@ -8,13 +8,11 @@ use crate::event::json::{self, Json, Node, quote};
 use crate::event::malformed::Malformed;
 use crate::event::pointer::Pointer;
 
-/// Maximum number of elements in one message.
 pub const MAX_ELEMENTS: usize = 10_000;
 /// Maximum total size of a message's excerpts. Each repeats the enclosing fields, so the total
 /// could otherwise grow quadratically.
 const MAX_SPLIT_BYTES: usize = 8 << 20;
 
-/// One element of a split message.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Element {
     /// Its position in the array, from 0.
@@ -52,7 +50,6 @@ impl Element {
         self.enclosing.with(&self.text)
     }
 
-    /// The length of [`Self::excerpt`].
     pub fn excerpt_len(&self) -> usize {
         self.enclosing.len() + self.text.len()
     }

@@ -9,11 +9,9 @@ use crate::outbox::message::Outcome;
 use crate::store::MAX_SETTLED;
 use crate::support::backoff::{Backoff, Jitter};
 
-/// Interval between scans of the table for due messages.
 const SCAN_INTERVAL: Duration = Duration::from_secs(1);
 /// Interval between full scans. Other scans cover only messages that became due recently.
 const FULL_SCAN_INTERVAL: Duration = Duration::from_secs(30);
-/// Delay before the next full scan after a failed scan.
 const FULL_SCAN_RETRY_DELAY: Duration = Duration::from_secs(5);
 /// Delay before the next query after a database error.
 pub(super) const DATABASE_RETRY_DELAY: Duration = Duration::from_secs(1);
@@ -76,7 +74,6 @@ impl<B> RelayScheduler<B> {
         }
     }
 
-    /// Whether the target's circuit breaker is open.
     pub fn is_suspended(&self, target: usize) -> bool {
         self.targets[target].breaker.is_open()
     }

@@ -1,5 +1,3 @@
-//! Tests of the relay scheduler in simulated time.
-
 use std::time::{Duration, Instant};
 
 use super::dispatch::RelayScheduler;
@@ -63,7 +61,6 @@ impl Harness {
         self.handle(Input::Committed { target, messages });
     }
 
-    /// The target and messages of the next request.
     fn sends(&mut self) -> Option<(usize, Vec<Message<u32>>)> {
         match self.next() {
             Some(Command::Send { target, messages }) => Some((target, messages)),

@@ -1,31 +1,22 @@
-//! The relay scheduler's inputs and commands.
-
 use std::time::{Duration, Instant};
 
 use crate::outbox::message::Outcome;
 
-/// The fixed settings of one target.
 #[derive(Debug, Clone)]
 pub struct Settings {
-    /// Maximum number of concurrent requests.
     pub max_requests: usize,
-    /// Maximum number of messages per request.
     pub max_batch: usize,
-    /// Rate limit, in messages per second.
     pub per_second: Option<u32>,
-    /// Request timeout.
     pub timeout: Duration,
     /// Whether a dead letter blocks later messages with the same ordering key.
     pub stops_at_dead: bool,
 }
 
-/// A message leased by this process.
 #[derive(Debug, Clone)]
 pub struct Message<B> {
     pub leased_until: Instant,
     /// The message's age when it was loaded.
     pub age: Duration,
-    /// The number of failed attempts.
     pub attempts: u32,
     /// Set if the message has an ordering key.
     pub order: Option<Order>,
@@ -43,7 +34,6 @@ pub struct Order {
     pub predecessor: Option<i64>,
 }
 
-/// How to update a message's row.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Disposition {
     /// Delete the row.

@@ -17,7 +17,6 @@ enum Part<'a> {
 }
 
 impl<'a> Bound<'a> {
-    /// A statement with one value for each occurrence of a parameter.
     pub fn new(statement: &'a Statement, values: impl IntoIterator<Item = &'a Value<'a>>) -> Self {
         let mut values = values.into_iter();
         let part = |piece: &'a Piece| match piece {

@@ -39,7 +39,6 @@ impl CatalogColumn {
         self.modifier(0)?.try_into().ok()
     }
 
-    /// The digits before the point of a decimal type.
     pub fn integer_digits(&self) -> Option<usize> {
         (self.modifier(0)? - self.modifier(1).unwrap_or(0)).try_into().ok()
     }

@@ -1,11 +1,7 @@
-//! Static properties of a backend.
-
 use crate::sql::Dialect;
 
-/// The properties of a backend that are known without a connection.
 #[derive(Debug)]
 pub struct BackendInfo {
-    /// The Cargo feature that enables the backend.
     pub feature: &'static str,
     pub dialect: Dialect,
     pub has_time_types: bool,
@@ -13,7 +9,6 @@ pub struct BackendInfo {
     pub reads_time_offsets: bool,
     /// Whether an upsert that updates one row reports two affected rows.
     pub counts_upserts_twice: bool,
-    /// Whether a procedure can commit the transaction in which it is called.
     pub procedures_commit: bool,
     /// Whether only one transaction can write at a time.
     pub has_one_writer: bool,
@@ -26,7 +21,6 @@ pub struct BackendInfo {
     pub parameters: &'static [&'static str],
     /// Converts a URL to the form that the client library expects.
     pub connection_string: fn(&str) -> String,
-    /// Converts a URL to that of the scratch schema with the given name.
     pub scratch_url: fn(&str, &str) -> String,
     /// Whether a connection error means a wrong user name or password, which retrying cannot fix.
     /// Takes the message, because the client libraries report no error code.

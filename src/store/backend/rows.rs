@@ -1,5 +1,3 @@
-//! Result rows and helpers for the backends' raw SQL queries.
-
 #![allow(dead_code, reason = "each backend uses only some of these items")]
 
 use chrono::NaiveDateTime;
@@ -29,7 +27,6 @@ pub struct TextRow {
     pub text: String,
 }
 
-/// The tables that hapax writes to, as a SQL list.
 pub const OWN_TABLES: &str = "('processed_event', 'processed_event_type', 'processed_event_time', 'processed_event_payload',
     'processed_event_open', 'held_message', 'held_cause', 'held_decision', 'hapax_paused', 'hapax_activity', 'hapax_tables',
     'hapax_queue', 'outbox_message')";

@@ -8,7 +8,6 @@ use super::traits::TransactionOps;
 use crate::sql::Statement;
 use crate::store::types::{ErrorClass, ParameterTarget, Value};
 
-/// One statement of an applier, with its options.
 #[derive(Debug, Clone)]
 pub struct Step {
     pub statement: Statement,
@@ -35,7 +34,6 @@ pub struct Plan {
     pub runs_on_server: bool,
 }
 
-/// The values with which one event runs one step.
 #[derive(Debug)]
 pub struct StepValues<'a> {
     /// The number of executions: 1, unless the step repeats.
@@ -51,7 +49,6 @@ impl<'a> StepValues<'a> {
     }
 }
 
-/// How a database runs declared statements.
 pub trait ScriptOps {
     /// Has the database validate the statements, and finds the types of their parameters.
     fn plan(&mut self, steps: &[Step]) -> QueryResult<Plan>;
@@ -66,7 +63,6 @@ pub trait ScriptOps {
     /// events that failed; the caller then rolls back and applies the others without them.
     fn run(&mut self, plan: &Plan, events: &[&[StepValues<'_>]]) -> QueryResult<Vec<Failure>>;
 
-    /// Executes one statement for a dry run.
     fn dry_run(
         &mut self,
         statement: &Statement,
@@ -87,7 +83,6 @@ pub trait ScriptOps {
     -> QueryResult<usize>;
 }
 
-/// An event whose statements failed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Failure {
     /// The event's index in the batch.
@@ -101,7 +96,6 @@ pub fn columns_changed() -> Error {
     Error::QueryBuilderError("a column's type changed after the statement was prepared".into())
 }
 
-/// The result of one statement in a dry run.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct StatementOutput {
     /// The number of rows changed or returned.
@@ -132,7 +126,6 @@ impl Plan {
 }
 
 impl Step {
-    /// The failure of an execution that changed an unexpected number of rows.
     pub fn wrong_count(&self, changed: usize) -> Option<(ErrorClass, String)> {
         let (number, rows) = (self.number, self.rows.filter(|rows| *rows != changed)?);
         Some((

@@ -151,7 +151,6 @@ pub trait MessageOps {
     fn lease_held(&mut self, ids: &[i64], lease: i64) -> QueryResult<()>;
 }
 
-/// Queries about the server's clock and settings.
 pub trait ServerOps {
     /// Offsets of the server's default zone over the coming year; none if sessions have no zone.
     /// May change the zone of the current transaction.
@@ -159,7 +158,6 @@ pub trait ServerOps {
         Ok(Vec::new())
     }
 
-    /// The current time on the database clock.
     fn now(&mut self) -> QueryResult<NaiveDateTime>;
 
     /// The maximum number of concurrent connections for this user; `None` if unlimited.
@@ -180,7 +178,6 @@ pub trait ServerOps {
     }
 }
 
-/// Migrations, schema introspection and scratch schemas.
 pub trait SchemaOps {
     /// The schemas that a statement can refer to by name.
     fn schemas(&mut self) -> QueryResult<Vec<String>> {
@@ -196,10 +193,8 @@ pub trait SchemaOps {
         Ok(0)
     }
 
-    /// Whether the table exists in the schema that hapax uses.
     fn has_table(&mut self, name: &str) -> QueryResult<bool>;
 
-    /// The migrations for hapax's own tables.
     fn migrations(&self) -> EmbeddedMigrations;
 
     /// The columns of all tables, in definition order.

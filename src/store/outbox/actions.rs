@@ -1,5 +1,3 @@
-//! Operator actions on outbox messages.
-
 use chrono::{NaiveDateTime, TimeDelta};
 use diesel::prelude::*;
 use sha2::{Digest, Sha256};

@@ -1,5 +1,3 @@
-//! Read-only queries on outbox messages.
-
 use chrono::NaiveDateTime;
 use diesel::prelude::*;
 
@@ -77,7 +75,6 @@ pub fn list_outgoing(
     query.select(OutboxMessage::as_select()).load(tx)
 }
 
-/// An unsent message and its payload.
 pub fn find_outgoing(
     tx: &mut DbConnection,
     consumer: &str,

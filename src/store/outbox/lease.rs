@@ -1,5 +1,3 @@
-//! Finds due outbox messages and leases them for sending.
-
 use std::collections::HashMap;
 
 use chrono::{NaiveDateTime, TimeDelta};
@@ -14,7 +12,6 @@ use crate::store::schema::outbox_message as o;
 /// more than twice as long.
 const LEASE_SLACK: TimeDelta = TimeDelta::milliseconds(2_900);
 
-/// Selects the due messages to lease.
 #[derive(Debug, Clone, Copy)]
 pub struct LeaseRequest<'a> {
     pub consumer: &'a str,

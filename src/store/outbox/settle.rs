@@ -15,7 +15,6 @@ use crate::store::types::Hash;
 /// because each settled message can unblock one.
 pub const MAX_SETTLED: usize = 1_024;
 
-/// The new state of a message that was not sent.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Unsent {
     pub key: Hash,

@@ -1,5 +1,3 @@
-//! Event keys and claim rows.
-
 use std::collections::{HashMap, HashSet};
 
 use chrono::NaiveDateTime;
@@ -38,7 +36,6 @@ impl EventKey {
         Self::new(consumer, &format!("{event_id}\0{reason}"))
     }
 
-    /// Converts an event digest to its stored form.
     pub fn mask_digest(&self, digest: &[u8; 32]) -> Hash {
         std::array::from_fn(|index| digest[index] ^ self.mask[index])
     }
@@ -105,7 +102,6 @@ pub struct StoredClaim {
     pub payload: Option<String>,
 }
 
-/// A payload that is stored along with its event's claim.
 #[derive(Insertable)]
 #[diesel(table_name = crate::store::schema::processed_event_payload)]
 pub struct NewPayload<'a> {

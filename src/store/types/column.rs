@@ -22,13 +22,11 @@ pub enum TimeType {
 /// The characters of a character set that does not cover all of Unicode.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Repertoire {
-    /// The database's name for the character set.
     pub name: String,
     /// Its characters outside ASCII, in ascending order.
     pub characters: Vec<char>,
 }
 
-/// The type that a value is converted to.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub enum ColumnType {
     /// Not known, on a database that rounds or coerces without an error.
@@ -58,7 +56,6 @@ pub enum ColumnType {
     /// The input of a JSON function or operator.
     JsonDocument,
     Time(TimeType),
-    /// A PostgreSQL array with this element type.
     Array(Box<ParameterTarget>),
 }
 
@@ -80,7 +77,6 @@ pub struct ParameterTarget {
     pub column_type: ColumnType,
     /// The database's name for the type; empty if unknown. PostgreSQL binds the value as this type.
     pub sql_type: String,
-    /// Whether the statement calculates with the value.
     pub is_operand: bool,
     /// Whether the statement may replace the value first, as in `NULLIF(:value, '')`.
     pub is_conditional: bool,

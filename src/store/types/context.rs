@@ -1,5 +1,3 @@
-//! Per-transaction settings.
-
 use std::time::Duration;
 
 use super::claim::{DatedClaim, EventKey};

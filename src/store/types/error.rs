@@ -1,5 +1,3 @@
-//! Database errors and their classification.
-
 use diesel::result::{DatabaseErrorKind, Error};
 
 /// Determines how a database error is handled.
@@ -74,7 +72,6 @@ impl NotCommitted {
     }
 }
 
-/// Classifies the errors that mean the same on every backend.
 pub fn classify_common(error: &Error) -> Option<ErrorClass> {
     if let Some(reason) = NotCommitted::in_error(error) {
         return Some(reason.class());

@@ -1,5 +1,3 @@
-//! Rows of `held_message`.
-
 use chrono::NaiveDateTime;
 use diesel::prelude::*;
 
@@ -13,7 +11,6 @@ pub struct NewHeldMessage {
     /// 32 bytes. Copies of a message have the same key and share one row.
     pub hold_key: Vec<u8>,
     pub message_id: String,
-    /// The index of a split element.
     pub element: Option<i32>,
     /// `None` if the body has no readable id.
     pub event_id: Option<String>,
@@ -35,7 +32,6 @@ pub struct NewHeldMessage {
     pub next_try: Option<NaiveDateTime>,
     /// When the event first failed in a transaction of its own.
     pub failing_since: Option<NaiveDateTime>,
-    /// The number of copies received.
     pub copies: i64,
     /// Filled in by `hold_messages`.
     pub cause: i64,

@@ -1,5 +1,3 @@
-//! Rows of `outbox_message`.
-
 use std::time::Duration;
 
 use chrono::NaiveDateTime;
@@ -7,7 +5,6 @@ use chrono::NaiveDateTime;
 use super::claim::Hash;
 use crate::event::TraceParent;
 
-/// A message that an applier emits for an event.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Emission {
     pub event_id: String,

@@ -1,5 +1,3 @@
-//! The value of a parameter.
-
 use std::borrow::Cow;
 
 use chrono::{DateTime, FixedOffset};
@@ -23,7 +21,6 @@ pub enum Value<'a> {
 }
 
 impl Value<'_> {
-    /// The same value without references to the event.
     pub fn into_owned(self) -> Value<'static> {
         match self {
             Self::Null => Value::Null,
@@ -51,7 +48,6 @@ impl Value<'_> {
         }
     }
 
-    /// The name of the value's type.
     pub fn kind(&self) -> &'static str {
         match self {
             Self::Null => "null",

@@ -1,5 +1,3 @@
-//! Parses action forms into commands.
-
 use crate::admin::ui::fields::{Fields, integer, row_id};
 use crate::admin::ui::texts::Texts;
 use crate::ops::format_time;

@@ -1,5 +1,3 @@
-//! The request handler shared by all action routes.
-
 use std::time::Duration;
 
 use maud::html;
@@ -54,7 +52,6 @@ pub async fn submit(ctx: &PageContext, parse: Parser) -> PageResult<Vec<Outcome>
     Ok(Page::new(Section::None, t.result, action_results(t, items, &back), outcomes))
 }
 
-/// The URL of the page that the form came from.
 fn back_url(path: &str, form: &Fields) -> String {
     let value = |name| form.get(name).map(url_encode);
     match path.split('/').nth(1) {

@@ -1,5 +1,3 @@
-//! Runs commands against the database.
-
 use std::time::{Duration, Instant};
 
 use schemars::JsonSchema;

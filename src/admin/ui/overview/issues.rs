@@ -22,7 +22,6 @@ pub struct Issue {
     link: Link,
 }
 
-/// The page that has the details of an issue.
 enum Link {
     None,
     Causes,

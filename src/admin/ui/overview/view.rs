@@ -1,5 +1,3 @@
-//! Renders the overview page.
-
 use maud::{Markup, html};
 
 use super::issues::{Issue, find_issues};
@@ -120,7 +118,6 @@ impl Snapshot {
         }
     }
 
-    /// Returns the CSS class and label of a queue's state.
     fn queue_state(&self, ctx: &PageContext, queue: &QueueState) -> (&'static str, String) {
         let t = ctx.texts;
         if self.pause(&PauseSubject::Queue(queue.name.clone())).is_some() {

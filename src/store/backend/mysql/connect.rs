@@ -71,7 +71,6 @@ fn reads_from_replica(connection: &mut MysqlConnection) -> QueryResult<bool> {
     Ok(read.number > 0 && connection.verify("").is_ok())
 }
 
-/// Replaces the database name in the URL.
 fn scratch_url(url: &str, name: &str) -> String {
     let (path, query) =
         url.split_once('?').map_or((url, None), |(path, query)| (path, Some(query)));

@@ -1,5 +1,3 @@
-//! Values as MySQL literals.
-
 use crate::event::hex;
 use crate::store::types::{TIME_FORMAT, Value};
 

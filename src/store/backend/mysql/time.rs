@@ -5,7 +5,6 @@ use crate::event::Zone;
 use crate::store::backend::rows::{NumberRow, on_primary};
 use crate::store::time_zone::{ZoneSample, fallback_offset};
 
-/// The value for `SET time_zone`.
 pub fn zone_setting(connection: &mut MysqlConnection, zone: Zone) -> QueryResult<String> {
     if zone == Zone::UTC {
         return Ok("'+00:00'".to_owned());

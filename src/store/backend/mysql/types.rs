@@ -1,17 +1,18 @@
 //! Column types on MySQL and MariaDB, which do not report the types of parameters.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use diesel::prelude::*;
 use diesel::sql_types::{Nullable, Text};
 
 use super::literal::quoted;
 use super::time::parse_zone;
-use crate::sql::{Destination, Dialect, Role, Statement, Table, Use};
+use crate::sql::{Destination, Dialect, Role, Statement, Table, Use, backquote};
 use crate::store::backend::catalog::{self, Catalog, CatalogColumn};
 use crate::store::backend::rows::TextRow;
 use crate::store::types::{ColumnType, ParameterTarget, Repertoire, TimeType};
+use crate::support::sync::lock;
 
 /// Invisible columns come last, because an INSERT without a column list skips them.
 const COLUMNS: &str = "SELECT column_name AS name, CAST(column_type AS CHAR) AS sql_type,
@@ -27,7 +28,6 @@ const CHECKS: &str = "SELECT check_clause AS sentence FROM information_schema.ch
     WHERE constraint_schema = coalesce(?, DATABASE()) AND table_name = ?";
 const UNICODE_CHARSETS: [&str; 5] = ["utf8mb4", "utf16", "utf16le", "utf32", "gb18030"];
 
-/// Looks up the types for the statements of one script.
 #[derive(Default)]
 pub struct Types {
     catalog: Catalog,
@@ -112,18 +112,16 @@ impl Types {
     /// free, and its NULL has the column's type: 1 / 3 has different digits for each kind of
     /// number, and the length distinguishes DATE from DATETIME.
     pub fn unchanged(&self, connection: &mut MysqlConnection) -> String {
-        let identifier = |name: &str| format!("`{}`", name.replace('`', "``"));
         let mut conditions = Vec::new();
         for (table, columns) in &self.watched {
-            let kinds = columns.iter().map(|name| identifier(name)).map(|name| {
+            let kinds = columns.iter().map(|name| backquote(name)).map(|name| {
                 format!(
                     "COLLATION(MAX({name})), IFNULL(MAX({name}), 1) / 3, \
                      LENGTH(IFNULL(MAX({name}), DATE '2000-01-01'))"
                 )
             });
             let kinds = kinds.collect::<Vec<_>>().join(", ");
-            let path = table.schema.iter().chain([&table.name]).map(|name| identifier(name));
-            let path = path.collect::<Vec<_>>().join(".");
+            let path = table.backquoted();
             let probe =
                 format!("SELECT CONCAT_WS(' ', {kinds}) AS sentence FROM {path} WHERE FALSE");
             // This fails for a user who may only insert.
@@ -209,7 +207,7 @@ fn charset(collation: &str) -> &str {
 /// its tables differ from the standards: its latin1 has the euro sign and its gbk does not.
 fn repertoire(connection: &mut MysqlConnection, name: &str) -> QueryResult<Arc<Repertoire>> {
     static KNOWN: Mutex<BTreeMap<String, Arc<Repertoire>>> = Mutex::new(BTreeMap::new());
-    let known = || KNOWN.lock().unwrap_or_else(PoisonError::into_inner);
+    let known = || lock(&KNOWN);
     if let Some(repertoire) = known().get(name) {
         return Ok(repertoire.clone());
     }

@@ -12,9 +12,7 @@ use crate::sql::Verb;
 use crate::store::backend::script::{Step, StepValues};
 use crate::store::types::{ColumnType, ParameterTarget};
 
-/// The SQLSTATE of an event that changed the wrong number of rows.
 const WRONG_ROWS: &str = "HPX01";
-/// The SQLSTATE with which the block reports the events that failed.
 pub const EVENTS_FAILED: &str = "HPX02";
 
 /// The array that the block reads.

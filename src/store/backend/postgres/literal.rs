@@ -31,7 +31,6 @@ pub fn quoted(text: &str) -> String {
     format!("E'{}'", text.replace('\\', "\\\\").replace('\'', "''"))
 }
 
-/// Appends a value as an element of an array literal.
 pub fn push_element(out: &mut String, value: &Value<'_>) {
     match value {
         Value::Null => out.push_str("NULL"),

@@ -16,7 +16,6 @@ impl ServerOps for PgConnection {
         Ok(diesel::sql_query(sql).get_result::<TimeRow>(self)?.time)
     }
 
-    /// The smallest of the limits of the server, the role and the database.
     fn connection_limit(&mut self) -> QueryResult<Option<i64>> {
         let sql = "SELECT least(
                 current_setting('max_connections')::bigint

@@ -7,7 +7,6 @@ use crate::store::time_zone::{ZoneSample, fallback_offset};
 
 const INVALID_PARAMETER_VALUE: &str = "22023";
 
-/// The value for `SET TIME ZONE`.
 pub fn zone_setting(connection: &mut PgConnection, zone: Zone) -> QueryResult<String> {
     let offset = match zone.name() {
         None if zone == Zone::UTC => return Ok("'UTC'".to_owned()),
