@@ -7,13 +7,13 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::sync::lock;
 use crate::cmq;
 use crate::config::Queue;
 use crate::event::{Content, DecodedEvent, Element, Part};
 use crate::outcome::HoldReason;
 use crate::scheduler::{EventType, Message, Source};
 use crate::store::HeldMessage;
+use crate::support::sync::lock;
 
 /// The body of a scheduler [`Message`]. Cheap to clone.
 #[derive(Clone)]

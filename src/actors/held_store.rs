@@ -10,7 +10,6 @@ use tokio::time::Instant;
 
 use super::delivery::Delivery;
 use super::messages::Completion;
-use super::sync::lock;
 use crate::config::{Held, Queue};
 use crate::executor::claim_in_doubt;
 use crate::outcome::{HoldReason, NextTry};
@@ -20,6 +19,7 @@ use crate::store::{
     TransactionError, TxContext, hold_messages, lease_due_held, scan_held, update_held,
 };
 use crate::support::backoff::{Backoff, Jitter};
+use crate::support::sync::lock;
 use crate::telemetry::{Observation, Observer};
 
 /// Runs each command on a blocking thread and sends the result to the Router.

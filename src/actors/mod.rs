@@ -25,7 +25,6 @@ mod health;
 mod held_store;
 mod messages;
 mod supervisor;
-mod sync;
 mod unsettled;
 mod wiring;
 

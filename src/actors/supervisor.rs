@@ -19,10 +19,10 @@ use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use super::sync::lock;
 use crate::config::Supervision;
 use crate::support::backoff::{Backoff, Jitter};
 use crate::support::panic_text;
+use crate::support::sync::lock;
 
 /// Doubles with each exit within the restart window.
 const RESTART_BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(10));

@@ -6,8 +6,8 @@
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
 
-use super::sync::lock;
 use crate::cmq::Message;
+use crate::support::sync::lock;
 
 /// By queue name, then by message ID, which is stable across redeliveries.
 type ByQueue = HashMap<String, HashMap<String, Arc<Message>>>;

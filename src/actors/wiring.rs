@@ -14,7 +14,6 @@ use super::receiver::{DEFAULT_VISIBILITY, Decoder, OnEmpty, Receiver};
 use super::relay::{Committed, Finish, OutboxTable, Relay};
 use super::router::{Router, Workers};
 use super::supervisor::{ActorGroup, Supervisor, SupervisorHandle};
-use super::sync::lock;
 use super::unsettled::UnsettledMessages;
 use crate::applier::Registry;
 use crate::cmq::Client;
@@ -23,6 +22,7 @@ use crate::executor::{BatchExecutor, executors};
 use crate::outbox::{OutboxWriter, TargetBudgets, Transport};
 use crate::scheduler::{Input, Scheduler, Settings};
 use crate::store::Store;
+use crate::support::sync::lock;
 use crate::telemetry::Observer;
 
 /// The last quarter of the drain timeout is reserved for holding unapplied messages.

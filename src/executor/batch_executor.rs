@@ -2,12 +2,13 @@
 
 use std::collections::BTreeMap;
 use std::sync::atomic::AtomicBool;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use crate::applier::{AnyApplier, Registry};
 use crate::config::Config;
 use crate::outbox::OutboxWriter;
 use crate::store::{RetentionPolicy, Store, TransactionError, sync_retention_policy};
+use crate::support::sync::lock;
 
 /// Applies the events of one type.
 pub struct BatchExecutor {
@@ -46,7 +47,7 @@ impl BatchExecutor {
 
     /// Returns the cached policy, or loads it in a separate transaction while other callers wait.
     pub(super) fn policy(&self) -> Result<RetentionPolicy, TransactionError> {
-        let mut cached = self.policy.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut cached = lock(&self.policy);
         if let Some(policy) = &*cached {
             return Ok(policy.clone());
         }
@@ -56,7 +57,7 @@ impl BatchExecutor {
 
     /// Reloads the policy and returns whether it has changed.
     pub(super) fn reload_policy(&self) -> bool {
-        let before = self.policy.lock().unwrap_or_else(PoisonError::into_inner).take();
+        let before = lock(&self.policy).take();
         self.policy().is_ok_and(|policy| Some(policy) != before)
     }
 }

@@ -75,9 +75,6 @@ mod tests {
             std::iter::from_fn(|| budgets.reserve_direct("x", 100)).collect();
         assert_eq!(new.len(), 8);
         drop(new);
-        assert!(
-            budgets.reserve("an oversized message fits", 1 << 20).is_some(),
-            "however large it is"
-        );
+        assert!(budgets.reserve("x", 1 << 20).is_some(), "an oversized message fits");
     }
 }

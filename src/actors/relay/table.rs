@@ -1,7 +1,7 @@
 //! The relay's database queries.
 
 use std::collections::HashMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
 use chrono::{NaiveDateTime, TimeDelta};
@@ -13,6 +13,7 @@ use crate::store::{
     TransactionError, Unsent, count_outgoing, due_targets, lease_outgoing, paused,
     postpone_followers, release_followers, settle_outgoing,
 };
+use crate::support::sync::lock;
 use crate::telemetry::{Observation, Observer};
 
 /// The relay's access to the outbox table. All methods block.
@@ -38,7 +39,7 @@ pub struct LeaseCursors {
 
 impl OutboxTable {
     fn cursors(&self) -> MutexGuard<'_, LeaseCursors> {
-        self.cursors.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.cursors)
     }
 
     /// The targets that have due messages, and those that are paused.

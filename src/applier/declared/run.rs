@@ -1,6 +1,6 @@
 //! Runs a declared applier for a batch of events.
 
-use std::sync::{Arc, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 
 use diesel::result::QueryResult;
 
@@ -12,6 +12,7 @@ use crate::applier::prepared::{Part, Prepared};
 use crate::applier::registry::AnyApplier;
 use crate::event::json::Json;
 use crate::store::{DbConnection, ErrorClass, Failure, Step, StepValues, Value};
+use crate::support::sync::lock;
 
 /// An event's index in the batch, and its values for each statement.
 type Row<'a> = (usize, Vec<StepValues<'a>>);
@@ -32,7 +33,7 @@ impl AnyApplier for DeclaredApplier {
 
 impl DeclaredApplier {
     fn cached(&self) -> MutexGuard<'_, Option<Arc<PreparedApplier>>> {
-        self.prepared.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.prepared)
     }
 
     pub(super) fn prepare(&self, tx: &mut DbConnection) -> QueryResult<Arc<PreparedApplier>> {
