@@ -27,7 +27,7 @@ pub struct Acker {
     router: Recipient<Completion>,
     observer: Observer,
     waiting: Vec<Handle>,
-    /// Handles from a rejected request. Each is retried alone, to isolate the invalid one.
+    /// Receipt handles from a rejected request. Each is retried alone to find the invalid handle.
     suspects: VecDeque<Handle>,
     requests: usize,
     lingering: bool,

@@ -30,7 +30,7 @@ impl Handler<Apply> for Applier {
         let Apply { batch, messages, timeout } = apply;
         let (executor, observer) = (self.executor.clone(), self.observer.clone());
         let router = self.router.clone();
-        // Detached from the actor, so that the result is sent even if the actor stops.
+        // The task outlives the actor, so the Router gets the result even if the actor stops.
         tokio::task::spawn_blocking(move || {
             let started_at = Instant::now();
             let bodies: Vec<_> =

@@ -20,7 +20,7 @@ use crate::support::sync::lock;
 pub struct Delivery {
     /// For a held row, the queue that originally delivered the message.
     pub queue: Arc<Queue>,
-    /// Has no receipt handle if it came from `held_message`.
+    /// A message read from `held_message` has no receipt handle.
     pub message: Arc<cmq::Message>,
     /// The decoded event, or the decoding error.
     pub event: Result<Arc<DecodedEvent>, String>,
@@ -39,8 +39,8 @@ pub struct Delivery {
 /// An element of a split message that is still in its queue.
 struct SplitElement {
     element: Element,
-    /// The indexes of the elements that are neither applied nor held, shared by all elements of
-    /// one delivery. A redelivery has its own set.
+    /// Indexes of the elements not yet applied or held. Each delivery of the message has its own
+    /// set.
     unsettled: Arc<Mutex<HashSet<u32>>>,
 }
 
@@ -93,7 +93,6 @@ impl Delivery {
         })
     }
 
-    /// Decodes a leased row of `held_message`.
     pub fn leased(
         queue: Arc<Queue>,
         row: HeldMessage,
@@ -108,7 +107,6 @@ impl Delivery {
         Self { detail, held, retry_deadline, ..Self::new(queue, message, content, received_at) }
     }
 
-    /// The index of a split element.
     pub fn element_index(&self) -> Option<u32> {
         let received = self.split.as_ref().map(|split| split.element.index);
         received.or_else(|| self.held.as_ref()?.element_index())

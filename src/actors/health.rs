@@ -69,8 +69,8 @@ impl Health {
             let event_types = self.types_where(status, |state| state.hung > 0);
             tracing::error!(
                 ?event_types,
-                "a transaction is hung: its events are held, and it occupies a connection until \
-                 it finishes or hapax restarts; add a timeout to every blocking call in the applier"
+                "a transaction is hung and its events are held; its connection stays in use until \
+                 the transaction ends or hapax restarts; add timeouts to blocking applier calls"
             );
         }
         let issues = self.describe(status);

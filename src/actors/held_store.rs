@@ -81,8 +81,8 @@ impl HeldStore {
                     (this.observer)(&Observation::HeldCounted { causes: &due.causes });
                     (last_summary.insert(this.summarize(&due)).clone().into(), String::new())
                 }
-                // Reuse the last summary, so that pauses stay in effect. Without one, report an
-                // outage, so that nothing starts.
+                // The scan failed. Reuse the last summary to keep pauses in effect. If there is no
+                // summary, report an outage so that no work starts.
                 Err(error) => {
                     let last_summary = last_summary
                         .clone()
@@ -234,7 +234,7 @@ impl HeldStore {
             Ok((tx.backend().now()?, rows))
         })?;
         let received_at = Instant::now();
-        // Use the earlier clock, so that one clock jumping ahead cannot exhaust all retries.
+        // Use the earlier of database and local time: a fast clock would end retries early.
         let now = now.min(Utc::now().naive_utc());
         let message = |row: HeldMessage| {
             let queue = self.queues.iter().find(|queue| queue.name == row.queue)?.clone();
@@ -304,8 +304,8 @@ fn hold_error(error: &TransactionError) -> HoldError {
     }
 }
 
-/// Returns an empty result unless the error is an outage, so that an unreadable held table does not
-/// stop events from being applied.
+/// Treats any error except an outage as an empty result. An unreadable held table must not block
+/// new events.
 fn empty_unless_outage<T: Default>(error: &TransactionError) -> Option<T> {
     match error {
         TransactionError::Database(error)
@@ -329,7 +329,7 @@ fn retry_delay(settings: &Held, failing_for: Duration) -> Duration {
     backoff.clamp(Jitter::random().apply(backoff.clamp(failing_for)))
 }
 
-/// An in-doubt message is stored as `unclear`, so that the next attempt distrusts its claim.
+/// Stores an in-doubt message as `unclear`, so a retry does not take its claim as proof of success.
 fn stored_reason(is_in_doubt: bool, reason: HoldReason) -> HoldReason {
     use HoldReason::{Conflict, PastHorizon, Rejected};
     match reason {

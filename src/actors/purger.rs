@@ -19,8 +19,7 @@ use crate::telemetry::{Observation, Observer};
 const INTERVAL: Duration = Duration::from_secs(60);
 const MAX_BATCH_CLAIMS: i64 = 500;
 const MIN_SLEEP: Duration = Duration::from_millis(5);
-/// After each transaction, sleep this many times its duration, which limits purging to a quarter of
-/// the time. At one half, event latency doubled on two cores.
+/// The ratio of sleep time to purge time. A ratio of 1 doubled event latency on two cores.
 const SLEEP_FACTOR: u32 = 3;
 
 /// The longest retry delay that an outbox target may request.
@@ -35,7 +34,6 @@ pub struct Purge {
     pub keep_held: Option<TimeDelta>,
     /// Retention period of payloads. `None` keeps them forever.
     pub keep_payloads: Option<TimeDelta>,
-    /// Names of the outbox targets.
     pub targets: Vec<String>,
     /// A retry scheduled further ahead than this indicates a clock error.
     pub max_backoff: TimeDelta,
@@ -46,7 +44,6 @@ pub struct Purge {
 pub struct Purged {
     /// The new horizon in UTC, or `None` if too few claims have a timestamp.
     pub horizon: Option<NaiveDateTime>,
-    /// Number of claims deleted.
     pub claims: usize,
 }
 
@@ -115,12 +112,11 @@ impl Purge {
         Ok(())
     }
 
-    /// Purges old payloads and held messages.
     async fn purge_bodies(&self) -> Result<(), TransactionError> {
         if self.keep_payloads.is_none() && self.keep_held.is_none() {
             return Ok(());
         }
-        // Use the earlier clock, so that one clock jumping ahead cannot purge everything.
+        // Use the earlier of database and local time: a fast clock would purge too much.
         let now = self.store.transact(|tx| tx.backend().now()).await?.min(Utc::now().naive_utc());
         if let Some(keep_for) = self.keep_payloads {
             self.repeat(move |tx| purge_payloads(tx, now - keep_for, MAX_BATCH_CLAIMS)).await?;
@@ -129,7 +125,7 @@ impl Purge {
         let consumer = self.consumer.clone();
         // One message per transaction, because each can be a megabyte.
         let purge_one = move |tx: &mut DbConnection| {
-            // Keep in-doubt rows: without them, their claims would suggest the events were applied.
+            // Keep in-doubt messages. If they were purged, their events would appear to be applied.
             let filter = HeldFilter {
                 held_before: Some(now - keep_for),
                 exclude_in_doubt: true,

@@ -30,7 +30,7 @@ const MIN_DELIVERIES: u32 = 4;
 /// A larger `dequeueCount` is ignored. It could overflow `held_message.tries`.
 const MAX_DELIVERIES: u32 = 1_000_000;
 
-/// With `envelope.split`, a poll asks for as many messages as yield about this many events.
+/// The target number of events per poll when `envelope.split` is set.
 const EVENTS_PER_POLL: usize = 2_048;
 
 /// Called with a queue's name for each message whose split array is empty. This is not an
@@ -142,7 +142,7 @@ impl Receiver {
         }
     }
 
-    /// Logs when messages come close to expiring, and when that ends.
+    /// Logs when messages get close to expiry, and again when the risk has passed.
     fn check_age(&mut self, oldest: Option<Duration>) {
         let limit = self.queue.max_unacked;
         let is_old = oldest.is_some_and(|age| age > limit.mul_f64(AGE_WARNING_RATIO));
@@ -170,7 +170,6 @@ impl Receiver {
         self.update_visibility(messages.iter().filter_map(cmq::Message::visible_after).min());
     }
 
-    /// Decodes the messages and sends them to the Router.
     fn on_response(&mut self, mut messages: Vec<cmq::Message>, context: &mut Context<Self>) {
         if self.queue.envelope.uses_message_id() {
             for message in messages.iter_mut().filter(|message| message.has_derived_id()) {

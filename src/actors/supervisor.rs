@@ -31,7 +31,6 @@ const RESTART_BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Durati
 #[serde(rename_all = "snake_case")]
 pub enum ActorState {
     Running,
-    /// Waiting to be restarted.
     BackingOff,
 }
 
@@ -150,7 +149,6 @@ impl SupervisorHandle {
         self.escalation.send_replace(Some(reason));
     }
 
-    /// Waits for [`Self::escalate`] and returns its reason.
     pub async fn escalated(&self) -> String {
         let mut escalation = self.escalation.subscribe();
         let reason =
@@ -238,7 +236,7 @@ impl Supervisor {
             let heartbeats = Arc::new(Mutex::new(Vec::new()));
             self.start(&arbiter, sender, heartbeats.clone());
             let exit = self.wait_for_exit(&mut exits, &heartbeats).await;
-            // A blocked thread drops its actors only if it ever resumes.
+            // If the thread is blocked, its actors leak until it unblocks.
             arbiter.stop();
             let Some(exit) = exit else { return };
             self.handle.record_exit(&exit);

@@ -47,7 +47,6 @@ pub struct ActorDependencies {
     pub received: UnsettledMessages,
 }
 
-/// The running actors.
 pub struct Actors {
     supervisor_handle: SupervisorHandle,
     handles: Arc<Mutex<ActorHandles>>,
@@ -150,7 +149,6 @@ impl StatusHandle {
     }
 }
 
-/// Starts one group of actors, with new connections.
 fn start_actors(
     deps: &ActorDependencies,
     store: &Store,
@@ -168,8 +166,8 @@ fn start_actors(
     if messages > 0 {
         tracing::warn!(
             messages,
-            "messages from queues that are no longer configured were neither applied nor held; \
-             add the queues back and reload to process them"
+            "queues removed from the configuration still have unprocessed messages in memory; \
+             add the queues back and reload"
         );
     }
     let mut scheduler = Scheduler::new(settings(deps, store), now);
@@ -267,8 +265,8 @@ fn start_relay(
     Some((group.start("relay".to_owned(), |_| relay), budgets))
 }
 
-/// Scales the memory budget with the number of event types. A type can fill half of its share per
-/// batch, and below about 100 events the transaction overhead dominates.
+/// Memory budget per event type, in messages. A batch can use half of this, and batches below about
+/// 100 events are inefficient.
 const MESSAGES_PER_TYPE: usize = 200;
 
 fn settings(deps: &ActorDependencies, store: &Store) -> Settings {

@@ -1,5 +1,3 @@
-//! The settings and cached state for applying one event type.
-
 use std::collections::BTreeMap;
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex};
@@ -62,7 +60,6 @@ impl BatchExecutor {
     }
 }
 
-/// Creates an executor for each registered event type.
 pub fn executors(
     config: &Config,
     store: &Store,

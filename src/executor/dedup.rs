@@ -79,8 +79,8 @@ pub(super) fn deduplicate(
             Some(found) if !is_duplicate(&key, event, &claim, found) => {
                 conflict(&key, event, &claim, found)
             }
-            // The operator's confirmation does not cover this newer claim: a duplicate may have
-            // been applied, or another attempt may have committed partway.
+            // The event was claimed after it was held, so the operator's "not applied" may be
+            // stale: a duplicate or a partial attempt may have committed.
             Some(found)
                 if candidate.is_in_doubt
                     && !found.is_in_doubt

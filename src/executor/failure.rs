@@ -22,7 +22,6 @@ impl From<EventOutcome> for Rollback<'_> {
     }
 }
 
-/// The events that caused a rollback, with their outcomes.
 pub(super) struct FailedEvents<'a>(pub Vec<(&'a DecodedEvent, EventOutcome)>);
 
 impl FailedEvents<'_> {
@@ -40,7 +39,7 @@ impl FailedEvents<'_> {
         Some((verdict, "another event in the same batch failed".to_owned()))
     }
 
-    /// The outcome for a failed event or a duplicate of one, which would fail in the same way.
+    /// Returns the failure if `candidate` is a failed event or a duplicate of a failed event.
     pub(super) fn verdict(&self, candidate: &Candidate<'_>) -> Option<EventOutcome> {
         let Candidate { event, .. } = candidate;
         let is_duplicate =

@@ -7,7 +7,6 @@ use crate::event::{DecodedEvent, Payload};
 use crate::outbox::Emissions;
 use crate::store::{EventKey, HeldMessage, Operator};
 
-/// An event submitted to the executor.
 #[derive(Clone, Copy)]
 pub struct Candidate<'a> {
     pub event: &'a DecodedEvent,
@@ -52,10 +51,8 @@ impl<'a> Candidate<'a> {
     }
 }
 
-/// An operator's request to reapply an event.
 #[derive(Clone, Copy)]
 pub struct ReapplyRequest<'a> {
-    /// The operator and their audit note.
     pub operator: Operator<'a>,
     /// The number of earlier reapplications that the operator saw. If set, the request fails when
     /// the current number differs.
@@ -79,7 +76,6 @@ pub struct Correction<'a> {
     pub operator: Operator<'a>,
 }
 
-/// A candidate and its claim key.
 pub(super) struct KeyedCandidate<'a> {
     pub(super) key: EventKey,
     pub(super) candidate: Candidate<'a>,

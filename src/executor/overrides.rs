@@ -12,7 +12,6 @@ use crate::store::{
     revoke_claim,
 };
 
-/// The error for reapplying an event that still has messages in the outbox.
 pub const HAS_UNSENT_MESSAGES: &str = "the event has unsent outbox messages; wait until they are \
     sent, or discard them (see `hapax outbox list`)";
 
@@ -38,8 +37,8 @@ pub(super) fn delete_in_doubt_claims<'a>(
     Ok(())
 }
 
-/// Writes the audit entry for a reapplication. Fails if another operator has reapplied the
-/// event in the meantime: with a different note, the claim would not prevent that.
+/// Writes the audit entry for a reapplication. Fails if another operator reapplied the event first.
+/// Claims cannot detect that race, because each note gets its own claim.
 pub(super) fn record_reapply<'a>(
     tx: &mut DbConnection,
     executor: &BatchExecutor,
@@ -56,8 +55,8 @@ pub(super) fn record_reapply<'a>(
     Ok(record_audit(tx, consumer, operator, AuditAction::Reapplied, &event.id)?)
 }
 
-/// Locks the batch's held messages, and fails those whose hold reason changed after they were read:
-/// they may now be in doubt or have a correction pending.
+/// Locks the batch's held messages. A message fails if its hold reason has changed, because it may
+/// now be in doubt or awaiting a correction.
 pub(super) fn lock_unchanged<'a>(
     tx: &mut DbConnection,
     batch: &[Candidate<'a>],

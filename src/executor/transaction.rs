@@ -82,8 +82,8 @@ impl Transaction<'_> {
         let event_type = event_type_number(consumer, event_type);
         let claim = |KeyedCandidate { key, candidate, .. }: &KeyedCandidate<'a>| {
             let event = candidate.event;
-            // An operator may force an event that is older than the horizon, so such a claim gets
-            // no event time and is never purged.
+            // An operator override may be older than the horizon. Its claim therefore has no event
+            // time and is never purged.
             let is_override = candidate.reapply.is_some()
                 || candidate.held.is_some_and(|held| held.was_not_applied);
             let source = source.filter(|_| !is_override);

@@ -1,5 +1,3 @@
-//! Compares a held message with the applied event that has the same id.
-
 use super::difference::{Difference, differences};
 use super::operations::Operations;
 use crate::event::DecodedEvent;

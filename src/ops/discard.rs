@@ -10,8 +10,8 @@ use crate::store::{
 };
 
 impl Operations {
-    /// Returns the reason if this configuration cannot decode the message's event. Discarding the
-    /// message would then create no claim, and a later duplicate would be applied.
+    /// Returns the error if this configuration cannot decode the message. Discarding an undecoded
+    /// message creates no claim, so a later duplicate would be applied.
     pub fn discard_blocker(&self, message: &HeldMessage) -> Option<String> {
         let knows_queue = self.envelope(message).is_ok();
         self.event(message).err().filter(|_| message.event_id.is_some() || !knows_queue)

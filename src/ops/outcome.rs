@@ -6,10 +6,8 @@ pub enum RetryOutcome {
     Applied,
     /// The event had already been applied, and the message is no longer held.
     Duplicate,
-    /// The message is still held.
     Held(HoldReason, String),
-    /// This process has no applier for the event type. The message is now due for a running
-    /// instance that has one.
+    /// This process has no applier for the event type, so the retry is left to other instances.
     HandedOver,
     /// The request is not valid for this message.
     Refused(&'static str),

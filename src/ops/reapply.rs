@@ -106,8 +106,7 @@ impl Operations {
             traceparent: None,
             time_zone,
         };
-        // After a correction, the claim has the digest of the received payload, not of the applied
-        // one.
+        // A corrected event's claim stores the digest of the original payload.
         let corrected = record.decisions.iter().find_map(|entry| entry.payload.as_deref());
         let is_same = match corrected {
             Some(corrected) => executor::has_payload(&event, corrected),

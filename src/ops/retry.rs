@@ -5,7 +5,7 @@ use crate::executor::{Candidate, HeldSource, apply_batch, claim_in_doubt};
 use crate::outcome::{HoldReason, Verdict};
 use crate::store::{DbConnection, HeldMessage, HeldUpdate, update_held};
 
-/// Attempts to record that an event is in doubt. Each attempt also retries lock conflicts itself.
+/// How many times to try recording an in-doubt event, not counting lock-conflict retries.
 const IN_DOUBT_WRITE_ATTEMPTS: usize = 3;
 
 impl Operations {
@@ -99,8 +99,8 @@ impl Operations {
             kept @ (HoldReason::Unclear | HoldReason::InHand) => kept,
             _ => reason,
         };
-        // Leave a scheduled retry alone, because a running instance may have a newer applier. The
-        // exception is a row whose event id or type was decoded differently.
+        // Keep a scheduled retry: a running instance may have a newer applier. Update the row
+        // anyway if its event id or type now decodes differently.
         let is_same_event = message.event_type.as_ref() == Some(&event.event_type)
             && message.event_id.as_ref() == Some(&event.id);
         let is_applier_error = matches!(reason, HoldReason::Rejected | HoldReason::Failing);

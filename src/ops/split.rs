@@ -1,4 +1,4 @@
-//! Retries a message that was held whole, on a queue that now splits its messages.
+//! Retries a message that was held before its queue enabled `envelope.split`.
 
 use super::operations::{Operations, hold_reason};
 use super::outcome::RetryOutcome;
@@ -30,8 +30,8 @@ impl Operations {
         }
         if matches!(hold_reason(message), HoldReason::Unclear | HoldReason::InHand) {
             return Ok(RetryOutcome::Refused(
-                "the message awaits a decision as a single event; resolve it with the envelope \
-                 under which it was held",
+                "cannot split a message that is in doubt or has a correction pending; resolve it \
+                 using the previous envelope settings",
             ));
         }
         let parts = match envelope.decode(&message.body, &message.message_id) {
@@ -50,7 +50,7 @@ impl Operations {
         for row in &rows {
             let find = |tx: &mut _| find_by_hold_key(tx, &self.consumer, &row.queue, &row.hold_key);
             let found = self.store.read_here(find).map_err(|error| error.to_string())?;
-            // An element that was held before may be under correction.
+            // Skip an element that already has a correction pending.
             if let Some(message) = &found.filter(|row| hold_reason(row) != HoldReason::InHand) {
                 outcomes.push(self.retry(HeldSource {
                     message,

@@ -42,7 +42,6 @@ impl TargetBudgets {
         Self { by_target: Arc::new(targets.map(|name| (name, budget())).collect()), kib }
     }
 
-    /// Sets whether new messages for a target go straight to the relay.
     pub fn set_direct(&self, target: &str, is_direct: bool) {
         if let Some(budget) = self.by_target.get(target) {
             budget.is_direct.store(is_direct, Relaxed);

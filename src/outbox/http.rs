@@ -144,7 +144,7 @@ impl HttpPlace {
     /// Redacts header values and URL components, which a target may echo in its response.
     fn redact(&self, text: &str) -> String {
         let values = self.headers.values().filter_map(|value| value.to_str().ok());
-        // `Bearer SECRET`, `ApiKey SECRET`
+        // A secret may be one word of a header value, as in `Bearer SECRET`.
         let mut secrets: Vec<String> =
             values.flat_map(str::split_whitespace).map(str::to_owned).collect();
         let decode = |text: &str| {

@@ -46,7 +46,7 @@ impl<B: Clone> Scheduler<B> {
         }
     }
 
-    /// Holds a message for any instance to lease. This instance waits until its next scan.
+    /// Holds a message as overflow. This instance leases no rows of its type until the next scan.
     pub(super) fn spill(&mut self, message: Message<B>) {
         if let EventType::Known(event_type) = message.event_type {
             self.types[event_type].has_due_rows = false;
@@ -68,7 +68,7 @@ impl<B: Clone> Scheduler<B> {
         reasons.into_iter().find(|(applies, _)| *applies).map(|(_, reason)| reason)
     }
 
-    /// Ends an event ID's time in flight and admits its next copy.
+    /// Marks the event ID as no longer in flight, and admits the next waiting duplicate.
     pub(super) fn release(&mut self, event_hash: u64) {
         let mut copies = self.in_flight_ids.remove(&event_hash).unwrap_or_default();
         while let Some(next) = copies.pop_front() {
@@ -79,9 +79,8 @@ impl<B: Clone> Scheduler<B> {
         }
     }
 
-    /// Lets a redelivery replace the waiting original, because only the latest receipt handle is
-    /// valid. An original that is already queued for a batch stays, and the redelivery waits behind
-    /// it.
+    /// Replaces a waiting message with its redelivery, which has the only valid receipt handle. A
+    /// message already queued for a batch is not replaced.
     pub(super) fn replace_original(&mut self, mut message: Message<B>) -> Message<B> {
         let is_copy = |old: &Message<B>| old.is_same(&message);
         let behind = self.in_flight_ids.get_mut(&message.event_hash);
@@ -98,8 +97,8 @@ impl<B: Clone> Scheduler<B> {
         message
     }
 
-    /// Releases the copies of an in-doubt event once its state is stored. Redeliveries of the same
-    /// message are settled instead, so that the latest receipt handle deletes it.
+    /// Unblocks waiting duplicates after an in-doubt message is stored. Its own redeliveries are
+    /// deleted from the queue, because only the newest receipt handle works.
     pub(super) fn release_in_doubt(&mut self, message: &Message<B>) {
         let behind = self.in_flight_ids.get_mut(&message.event_hash);
         let same = behind.map(|behind| remove_where(behind, |copy| copy.is_same(message)));
@@ -130,7 +129,7 @@ impl<B: Clone> Scheduler<B> {
         self.hold_buffer.push(message, reason, self.now);
     }
 
-    /// Lets go of a message that is applied, held or ignored. A queue message is then deleted.
+    /// Frees an applied, held or ignored message. If it came from a queue, schedules its deletion.
     pub(super) fn settle(&mut self, message: Message<B>) {
         match message.source {
             Source::Queue(queue) => self.settled.entry(queue).or_default().push(message),

@@ -12,7 +12,7 @@ const COST_SAMPLES: usize = 8;
 pub struct BatchSizer {
     size: usize,
     max_size: usize,
-    /// Time per event in recent transactions; zero where one was too short to measure.
+    /// Time per event in recent transactions. Zero means too short to measure.
     costs: [Duration; COST_SAMPLES],
 }
 

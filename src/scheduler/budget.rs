@@ -33,7 +33,6 @@ impl MemoryBudget {
         self.messages + self.reserved
     }
 
-    /// How many messages to request per poll.
     pub fn poll_size(&self) -> usize {
         POLL_MESSAGES.min(self.max_messages / 2).max(1)
     }
@@ -48,8 +47,8 @@ impl MemoryBudget {
         self.fits(self.poll_size(), SHARES - 1)
     }
 
-    /// A single row may exceed the budget. Otherwise memory could fill with messages waiting for a
-    /// full table, which only shrinks when rows are leased: a deadlock.
+    /// Leasing a single row may exceed the budget. This avoids a deadlock when both memory and the
+    /// held table are full, since the table shrinks only after a lease.
     pub fn can_lease(&self, count: usize) -> bool {
         let may_exceed = count == 1 && self.bytes < 2 * self.max_bytes;
         self.fits(count, SHARES) || may_exceed

@@ -38,8 +38,7 @@ impl<B: Clone> Scheduler<B> {
         }
     }
 
-    /// Completes `count` entries of a delete command that need no request: only the last element of
-    /// a split message deletes it.
+    /// Counts `count` split elements as deleted. Only a message's last element needs a request.
     pub fn skip_deletes(&mut self, queue: usize, count: usize) {
         self.queues[queue].undeleted -= count;
     }
@@ -121,8 +120,8 @@ impl<B: Clone> Scheduler<B> {
         }
     }
 
-    /// Handles a message that the database refused to store. A leased row can be dropped from
-    /// memory, because it is still in the table, unless its in-doubt state has yet to be saved.
+    /// Handles a message that the database refused to store. A leased row is still in the table, so
+    /// it stays in memory only if its in-doubt state is unsaved.
     fn set_aside(&mut self, messages: Vec<(Message<B>, HoldReason)>) {
         let (rows, others): (Vec<_>, _) = messages.into_iter().partition(|(message, reason)| {
             message.source == Source::Table
@@ -233,7 +232,7 @@ impl<B: Clone> Scheduler<B> {
         {
             type_queue.record_failure(self.now);
         }
-        // Isolate in-doubt events in one step, because each attempt could repeat their effects.
+        // Retry in-doubt events singly: repeated splitting could repeat their effects each time.
         type_queue.split_batch(rolled_back, if is_in_doubt { 1 } else { batch_len }, self.now);
         self.retry_or_hold(event_type, isolated);
     }

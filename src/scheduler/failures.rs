@@ -7,7 +7,7 @@ use crate::support::breaker::CircuitBreaker;
 
 /// Just below the one-second lock timeout, so that a timed-out lock wait counts as slow.
 pub const SLOW_TRANSACTION: Duration = Duration::from_millis(900);
-/// A lower threshold would suspend types for which only some events fail.
+/// Consecutive failures that suspend a type. High enough to tolerate a few bad events.
 const TRIP_THRESHOLD: u32 = 20;
 /// A slow failure counts this many times, because it kept a connection from other types.
 const SLOW_FAILURE_WEIGHT: u32 = 7;
@@ -29,7 +29,7 @@ impl FailureTracker {
         self.count == 0
     }
 
-    /// Whether the failures add up to more than one slow failure.
+    /// Whether the weighted failure count exceeds the weight of one slow failure.
     pub fn is_recurring(&self) -> bool {
         self.count > SLOW_FAILURE_WEIGHT
     }

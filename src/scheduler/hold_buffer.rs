@@ -7,7 +7,7 @@ use super::types::{Message, Source};
 use crate::outcome::{HoldReason, NextTry, SUSPECT_DELIVERIES};
 
 const MAX_BATCH_MESSAGES: usize = 256;
-/// A single message may exceed this limit.
+/// A batch of one message may exceed this size.
 const MAX_BATCH_BYTES: usize = 4 << 20;
 /// How long to wait for a batch to fill. Writing a batch costs little more than writing one row.
 const LINGER: Duration = Duration::from_millis(50);
@@ -76,13 +76,13 @@ impl<B> HoldBuffer<B> {
         self.pending.len() >= MAX_BATCH_MESSAGES && !self.is_full()
     }
 
-    /// Adds a message. Its delivery count is reset, because it now has a recorded outcome, unless
-    /// it is a suspected poison message or a leased row that was not attempted.
+    /// Adds a message and resets its delivery count. The count is not reset for suspected poison
+    /// messages or for leased rows that were not attempted.
     pub fn push(&mut self, mut message: Message<B>, reason: HoldReason, now: Instant) {
         let is_untried = reason.next_try() == NextTry::AtOnce;
         message.deliveries = match message.source {
-            // Allow one more batched attempt before isolating the message. Most crashes have other
-            // causes, yet make every message in the process a suspect.
+            // Allow one more attempt in a batch before isolating the message. A crash makes every
+            // message in memory a suspect, and most are harmless.
             Source::Queue(_) if reason == HoldReason::Suspect => SUSPECT_DELIVERIES - 2,
             Source::Table if is_untried => message.deliveries.saturating_sub(1),
             _ => 0,

@@ -6,11 +6,9 @@ use crate::cmq::MAX_BATCH_MESSAGES;
 use crate::support::backoff::{Backoff, Jitter};
 use crate::support::breaker::CircuitBreaker;
 
-/// Maximum number of messages per poll.
 pub const POLL_MESSAGES: usize = MAX_BATCH_MESSAGES;
-/// Maximum number of concurrent polls per queue.
 const MAX_POLLS: usize = 32;
-/// The number of events that the polls in flight for one queue may be expected to return.
+/// Limit on the events expected from one queue's concurrent polls.
 const MAX_POLLED_EVENTS: usize = 2_048;
 /// A queue whose poll concurrency has grown beyond this has a backlog.
 const BACKLOG_POLLS: usize = 4;
@@ -99,7 +97,7 @@ impl Poller {
         self.polled_at = now;
     }
 
-    /// Adjusts concurrency: a full response adds one poll, and any other halves the number.
+    /// Adds one concurrent poll after a full response. Otherwise halves the concurrency.
     pub fn on_response(&mut self, messages: usize) {
         self.polls -= 1;
         self.breaker.reset();

@@ -27,8 +27,8 @@ pub struct Scheduler<B> {
     pub(super) hold_buffer: HoldBuffer<B>,
     /// Messages ready to be deleted, by queue index.
     pub(super) settled: BTreeMap<usize, Vec<Message<B>>>,
-    /// Event ID hashes awaiting a verdict, each with the copies queued behind it. This keeps copies
-    /// of an unapplied event out of concurrent transactions.
+    /// Maps each in-flight event ID hash to its waiting duplicates, so that an unapplied event is
+    /// never in two transactions at once.
     pub(super) in_flight_ids: HashMap<u64, VecDeque<Message<B>>>,
     pub(super) batches: BTreeMap<u64, Batch<B>>,
     pub(super) last_batch: u64,
@@ -42,7 +42,6 @@ pub struct Scheduler<B> {
 pub(super) struct Batch<B> {
     pub(super) event_type: usize,
     pub(super) started_at: Instant,
-    /// Whether the batch started in serial mode.
     pub(super) is_serial: bool,
     /// Whether the previous attempt found the database unavailable.
     pub(super) was_down: bool,
@@ -86,8 +85,8 @@ impl<B: Clone> Scheduler<B> {
         known.min().unwrap_or(self.settings.visibility).min(MAX_VISIBILITY)
     }
 
-    /// The basis of transaction timeouts. With the shortest one, a single queue could make the
-    /// transactions of all other queues time out.
+    /// Transaction timeouts derive from the longest visibility timeout, so that one queue's short
+    /// setting cannot affect the other queues.
     pub(super) fn longest_visibility(&self) -> Duration {
         let known = self.queues.iter().filter_map(|queue| queue.visibility);
         known.max().unwrap_or(self.settings.visibility).min(MAX_VISIBILITY)
@@ -103,7 +102,6 @@ impl<B: Clone> Scheduler<B> {
         self.next_tick
     }
 
-    /// Whether the database is unavailable.
     pub fn is_down(&self) -> bool {
         self.database.is_down()
     }

@@ -21,7 +21,6 @@ pub struct Status {
     pub queues: Vec<usize>,
     /// Messages in memory that are neither applied nor held.
     pub in_memory: usize,
-    /// Messages waiting to be written to the held table.
     pub hold_buffer: usize,
 }
 
@@ -34,7 +33,6 @@ pub enum Unready {
     Stalled,
     /// Polls or deletes keep failing on the queue with this index.
     QueueFailing(usize),
-    /// The held table has reached its size limit.
     TableFull,
     /// The database refuses to store a message in the held table.
     HoldRefused,
@@ -49,7 +47,6 @@ pub enum Unready {
 pub struct TypeStatus {
     /// The circuit breaker is open, or an operator paused the type.
     pub is_suspended: bool,
-    /// Events waiting in memory.
     pub waiting: usize,
     /// Transactions running for longer than a visibility timeout. Each occupies a connection.
     pub hung: usize,

@@ -1,5 +1,3 @@
-//! Unit tests of the scheduling rules.
-
 use std::time::{Duration, Instant};
 
 use super::hold_buffer::HoldBuffer;

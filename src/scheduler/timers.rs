@@ -76,7 +76,7 @@ impl<B: Clone> Scheduler<B> {
                 match message.source {
                     // The row is retried when its lease expires.
                     Source::Table => self.settle(message),
-                    // The only event in the batch must be the cause, so retry it with backoff.
+                    // The batch has one event, so that event caused the hang. Retry with backoff.
                     Source::Queue(_) if is_cause => {
                         let message = Message { has_failed: true, ..message };
                         self.hold_buffer.push(message, HoldReason::Failing, now);
@@ -87,8 +87,8 @@ impl<B: Clone> Scheduler<B> {
         }
     }
 
-    /// Returns waiting rows whose lease has expired, so that the lease does not count as a crashed
-    /// attempt. Queue messages stay in memory, because redelivery is not guaranteed.
+    /// Writes rows with expired leases back to the table, so the expiry is not counted as a crash.
+    /// Queue messages stay in memory, because redelivery is not guaranteed.
     fn return_expired_leases(&mut self) {
         let now = self.now;
         let is_over =

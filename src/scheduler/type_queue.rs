@@ -9,11 +9,10 @@ use super::failures::{FailureTracker, SLOW_TRANSACTION};
 use super::types::Message;
 use crate::support::backoff::Jitter;
 
-/// A single event may exceed this limit.
+/// A batch of one event may exceed this size.
 const MAX_BATCH_BYTES: usize = 4 << 20;
 /// A failed batch is split into this many parts.
 const SPLIT_FACTOR: usize = 4;
-/// The threshold for [`Pace::Long`].
 const LONG_TRANSACTION: Duration = Duration::from_millis(150);
 /// Interval between leases while the type is busy or failing.
 const LEASE_INTERVAL: Duration = Duration::from_secs(1);
@@ -35,7 +34,7 @@ pub struct Group<B> {
 pub enum Pace {
     /// Close to the target batch time, or faster.
     Short,
-    /// Above the target, but other types can afford to wait.
+    /// Longer than the target batch time, but other types can afford to wait.
     Long,
     /// Too slow for other types to wait, or still running past the target.
     Slow,
@@ -157,7 +156,7 @@ impl<B> TypeQueue<B> {
     /// Whether to lease due rows: at once if few messages are waiting, otherwise periodically.
     pub fn wants_lease(&self, connections: usize, now: Instant) -> bool {
         let ahead = self.waiting.len();
-        // Isolating a failure is slow, and a crash would cost every waiting row an attempt.
+        // Isolating a failure is slow. A crash meanwhile would cost each leased row an attempt.
         let is_isolating = self.groups.iter().any(|group| group.due <= now);
         let has_capacity =
             self.failures.is_clear() && !is_isolating && ahead < 2 * self.lease_size(connections);
@@ -205,8 +204,8 @@ impl<B> TypeQueue<B> {
         has_batch || self.groups.iter().any(|group| group.due <= now)
     }
 
-    /// Whether more concurrency would not help. Types with smaller batches are exempt, because
-    /// their slow events may be waiting for something other than CPU.
+    /// Whether enough full-size batches are running to saturate the database. Types with small
+    /// batches are exempt, because they may not be CPU-bound.
     fn is_at_full_rate(&self) -> bool {
         self.sizer.size() == MAX_BATCH_EVENTS && self.running - self.hung >= self.max_full_batches
     }
@@ -259,7 +258,6 @@ impl<B> TypeQueue<B> {
         self.groups.push(Group { messages, due, was_down: false });
     }
 
-    /// Requeues a batch that failed because the database was unavailable.
     pub fn requeue(&mut self, messages: Vec<Message<B>>, now: Instant) {
         self.groups.push(Group { messages, due: now, was_down: true });
     }
@@ -298,8 +296,7 @@ impl<B> TypeQueue<B> {
         self.serial_mode.on_transaction_finished();
     }
 
-    /// Called when the type has no held messages to retry. Another instance or an operator has
-    /// dealt with them, so no probe would come to reset the circuit breaker.
+    /// Resets a stale circuit breaker when the type has no held messages left to use as a probe.
     pub fn reset_if_idle(&mut self, now: Instant) {
         if self.running == self.hung && self.messages().next().is_none() {
             self.failures.reset_if_stale(now);

@@ -6,7 +6,6 @@ use crate::outcome::{HoldReason, Verdict};
 
 #[derive(Debug, Clone)]
 pub struct Settings {
-    /// Number of queues.
     pub queues: usize,
     /// Number of event types that have an applier in this process.
     pub event_types: usize,
@@ -18,7 +17,6 @@ pub struct Settings {
     pub visibility: Duration,
     /// Maximum number of messages in memory, including those requested but not yet received.
     pub max_messages: usize,
-    /// Maximum total size of the messages in memory.
     pub max_bytes: usize,
     /// Maximum total size of the messages in the held table.
     pub max_held_bytes: u64,
@@ -133,7 +131,6 @@ pub enum Input<B> {
     /// A transaction finished. If a failure cannot be traced to one message, all unsettled messages
     /// have the same verdict.
     BatchFinished { batch: u64, messages: Vec<(Message<B>, Verdict)> },
-    /// A delete succeeded.
     Deleted { queue: usize, count: usize },
     /// A delete failed. `abandoned` messages have unusable receipt handles; others are retried.
     NotDeleted { queue: usize, abandoned: usize },

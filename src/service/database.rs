@@ -182,8 +182,8 @@ pub(crate) enum RetentionMode {
     DryRun,
 }
 
-/// Registers each event type and the source of its event time. Fails if the configuration changes
-/// that source, because claims may already have been purged based on it. Blocks.
+/// Records where each event type gets its event time. Fails if that setting has changed, because
+/// earlier purges relied on it. Blocks.
 pub(crate) fn check_retention(
     store: &Store,
     consumer: &str,

@@ -1,5 +1,5 @@
-//! Detects a change in how a queue's event ids are formed. Under a new id, a copy of an applied
-//! event is a new event.
+//! Detects changes to a queue's event id settings. After such a change, a duplicate can get a new
+//! id and be applied again.
 
 use crate::config::{Config, Problem, Queue};
 use crate::store::{Store, record_id_settings};

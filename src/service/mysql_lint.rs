@@ -54,7 +54,7 @@ fn quotes(store: &Store, statement: &Statement) -> Option<String> {
     ))
 }
 
-/// Checks the procedure that `statement` calls, and those that it calls in turn.
+/// Checks every procedure that `statement` calls, directly or indirectly.
 fn procedures(store: &Store, statement: &Statement) -> Vec<String> {
     let mut queue = Vec::from_iter(statement.procedure());
     let mut found = Vec::new();
@@ -70,9 +70,9 @@ fn procedures(store: &Store, statement: &Statement) -> Vec<String> {
         };
         let routine = match definition(store, &procedure) {
             Ok(Definition { sql: Some(sql), sql_mode }) => Routine::scan(&sql, &sql_mode)
-                .ok_or_else(|| unread("a string or comment in it is not closed")),
-            Ok(_) => Err(unread("this database user may not see its definition")),
-            // Without a connection, every further attempt would wait for a timeout as well.
+                .ok_or_else(|| unread("its definition has an unclosed string or comment")),
+            Ok(_) => Err(unread("the database user lacks permission")),
+            // The database is unreachable. Stop, or each remaining lookup would also time out.
             Err(TransactionError::Store(error)) => {
                 found.push(unread(&error.to_string()));
                 return found;
@@ -102,15 +102,15 @@ fn hazards(routine: &Routine) -> Vec<String> {
     let mut found = Vec::new();
     if !routine.transaction_control.is_empty() {
         found.push(format!(
-            "contains {}: that ends hapax's transaction, and the event is held as unclear; remove \
-             it, and use SIGNAL or RESIGNAL to fail an event",
+            "contains {}: ending hapax's transaction leaves the event in doubt (`unclear`); \
+             remove transaction control, and use SIGNAL or RESIGNAL to fail an event",
             Vec::from_iter(routine.transaction_control.iter().copied()).join(", ")
         ));
     }
     if !routine.variables.is_empty() {
         found.push(format!(
-            "uses {}: a session variable keeps the previous event's value, for example when \
-             SELECT … INTO finds no row; DECLARE a local variable instead",
+            "uses {}: session variables can leak a value from one event to the next; \
+             DECLARE a local variable instead",
             Vec::from_iter(routine.variables.iter().map(String::as_str)).join(", ")
         ));
     }
@@ -121,7 +121,7 @@ fn hazards(routine: &Routine) -> Vec<String> {
 }
 
 struct Definition {
-    /// `None` if the user may only call the procedure.
+    /// `None` if the database user lacks permission to read the definition.
     sql: Option<String>,
     sql_mode: String,
 }

@@ -18,7 +18,6 @@ use crate::support::http::with_causes;
 use crate::telemetry::Metrics;
 use crate::telemetry::{Observer, Traces};
 
-/// How long the admin UI waits for a database connection.
 const ADMIN_CONNECTION_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub(super) struct Plan {
@@ -31,7 +30,6 @@ pub(super) struct Plan {
 
 pub(super) struct Started {
     pub actors: Actors,
-    /// The task that exports trace spans.
     pub exporter: Option<JoinHandle<()>>,
     pub drain_timeout: Duration,
 }

@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use serde::de::{Deserialize, Deserializer, Error, Visitor};
 
-/// The error message for an invalid queue, topic or target name.
 pub const NAME_RULE: &str =
     "must begin with a letter and have at most 64 letters, digits, hyphens or underscores";
 

@@ -39,7 +39,6 @@ impl CircuitBreaker {
         self.open.map(|open| open.probe_at)
     }
 
-    /// Whether the breaker is closed or a probe is due.
     pub fn allows(&self, now: Instant) -> bool {
         self.open.is_none_or(|open| now >= open.probe_at)
     }

@@ -13,7 +13,7 @@ use crate::support::sync::lock;
 
 /// Shorter than the usual server keep-alive timeout.
 const POOL_IDLE_TIMEOUT: Duration = Duration::from_secs(30);
-/// Connections are replaced at this age. Otherwise a busy one would never pick up a DNS change.
+/// Connections are replaced at this age, so that busy connections also pick up DNS changes.
 const MAX_CONNECTION_AGE: Duration = Duration::from_secs(120);
 
 type Settings = Arc<dyn Fn(ClientBuilder) -> ClientBuilder + Send + Sync>;

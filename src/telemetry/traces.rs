@@ -15,7 +15,6 @@ use crate::support::http::{Connections, with_causes};
 
 /// Capacity of the export buffer. Further spans are dropped.
 const BUFFER_CAPACITY: usize = 8_192;
-/// A request is sent as soon as this many spans are collected.
 const MAX_BATCH: usize = 1_024;
 /// How long to wait for a batch to fill.
 const LINGER: Duration = Duration::from_secs(1);

@@ -183,7 +183,6 @@ impl Relay {
         last_error
     }
 
-    /// Logs when the target's circuit breaker opens or closes.
     fn log_breaker_change(&mut self, target: usize, reason: &str) {
         let is_suspended = self.scheduler.is_suspended(target);
         if is_suspended == std::mem::replace(&mut self.was_suspended[target], is_suspended) {
@@ -256,7 +255,7 @@ impl Relay {
         self.query(settle, input, context);
     }
 
-    /// A failed write is not retried, because the next response from the target pauses it again.
+    /// Stores the target's pause. If the write fails, the next HTTP 410 triggers another write.
     fn pause(&self, target: usize, reason: &str) {
         let name = self.table.targets[target].name.clone();
         let text =

@@ -122,7 +122,6 @@ impl OutboxTable {
         Ok(taken)
     }
 
-    /// Writes the results of a `Settle` command.
     pub(super) fn settle(
         &self,
         sent: &[Hash],

@@ -24,8 +24,8 @@ pub(super) const SETTLE_INTERVAL: Duration = Duration::from_millis(100);
 /// Delay between attempts to send one message. Not jittered, so that messages that failed together
 /// can be updated by one statement.
 const MESSAGE_BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(600));
-/// Delay for a message whose predecessor is not in memory: the message's age, clamped to this
-/// range. Sending the predecessor ends the delay early.
+/// A message whose predecessor is not in memory waits for as long as its own age, clamped to this
+/// range. The wait ends early once the predecessor is sent.
 pub(super) const ORDER_BACKOFF: Backoff =
     Backoff::new(Duration::from_secs(1), Duration::from_secs(600));
 
@@ -33,10 +33,10 @@ pub struct RelayScheduler<B> {
     pub(super) targets: Vec<TargetQueue<B>>,
     to_settle: VecDeque<(usize, Message<B>, Disposition)>,
     pauses: Vec<(usize, String)>,
-    /// Whether a lease or settle command is running. They must not overlap, or one could release
-    /// rows that the other has just leased.
+    /// Whether a `Lease` or `Settle` command is running. If they overlapped, `Settle` could release
+    /// rows that were just leased.
     is_writing: bool,
-    /// Whether the last write was a settle. Leasing then goes first, so that it cannot be starved.
+    /// Whether the last write was `Settle`. If so, `Lease` goes next, to avoid starvation.
     has_settled: bool,
     /// Only urgent results are settled before this time.
     next_settle: Instant,
@@ -167,7 +167,7 @@ impl<B> RelayScheduler<B> {
     }
 
     fn settle(&mut self, now: Instant) -> Option<Command<B>> {
-        // Ordered messages are urgent, because their followers may be waiting in the table.
+        // Write an ordered message's result at once: later messages may be waiting for it.
         let is_ordered = self.to_settle.front()?.1.order.is_some();
         let is_urgent = self.is_draining || is_ordered || self.to_settle.len() >= MAX_SETTLED;
         if self.is_writing || (now < self.next_settle && !is_urgent) {
@@ -243,7 +243,7 @@ impl<B> RelayScheduler<B> {
     fn on_scanned(&mut self, found: Option<(Vec<usize>, Vec<usize>)>, now: Instant) {
         self.is_scanning = false;
         let Some((due, paused)) = found else {
-            // A full scan must cover the gap. Delay it, because this scan may have timed out.
+            // The scan failed, so a full scan is needed. Wait first, in case it timed out.
             self.next_full_scan = now + FULL_SCAN_RETRY_DELAY;
             self.next_query = now + DATABASE_RETRY_DELAY;
             return;

@@ -13,8 +13,7 @@ const MAX_PREFETCH: usize = 256;
 /// The prefetch size adapts so that sending one leased batch takes a time within this range.
 const PREFETCH_DURATION: (Duration, Duration) =
     (Duration::from_millis(500), Duration::from_secs(2));
-/// Unused rate-limit time that a target may catch up on, because the scheduler runs only
-/// periodically.
+/// How much unused rate allowance carries over, since the scheduler runs only periodically.
 const RATE_LIMIT_BURST: Duration = Duration::from_millis(100);
 /// Maximum number of messages queued per ordering key. More could not be sent within their leases.
 pub(super) const MAX_FOLLOWERS: usize = 256;
@@ -107,8 +106,8 @@ impl<B> TargetQueue<B> {
         self.waiting.front().is_some_and(|message| deadline > message.leased_until)
     }
 
-    /// Removes a message that must go back to the table. Also called while the target is suspended,
-    /// which would otherwise keep its memory indefinitely.
+    /// Removes a message that must go back to the table. Runs for suspended targets too, to free
+    /// their memory.
     pub(super) fn pop_unsendable(&mut self, now: Instant) -> Option<Message<B>> {
         if self.is_paused || self.is_late(now) { self.waiting.pop_front() } else { None }
     }
@@ -131,8 +130,8 @@ impl<B> TargetQueue<B> {
         messages
     }
 
-    /// Gives an ordered message back to the table, and returns its followers. Followers that are
-    /// leased later are not admitted either.
+    /// Postpones an ordered message and returns the messages queued behind it. Later messages with
+    /// its ordering key are postponed as they are leased.
     pub(super) fn postpone(&mut self, Order { key, id, .. }: &Order) -> VecDeque<Message<B>> {
         let followers = self.followers.remove(key).unwrap_or_default();
         let orders = followers.iter().flat_map(|follower| &follower.order);

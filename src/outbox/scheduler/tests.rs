@@ -331,7 +331,7 @@ fn a_paused_target_releases_its_messages() {
     assert!(harness.scheduler.targets[0].waiting.is_empty());
 }
 
-/// An hour of `Retry-After` may be a mistake.
+/// An operator must be able to override an excessive `Retry-After`.
 #[test]
 fn resuming_a_target_cancels_retry_after() {
     let mut harness = Harness::new(vec![settings()]);

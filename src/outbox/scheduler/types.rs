@@ -18,7 +18,6 @@ pub struct Message<B> {
     /// The message's age when it was loaded.
     pub age: Duration,
     pub attempts: u32,
-    /// Set if the message has an ordering key.
     pub order: Option<Order>,
     /// The actor's data, opaque to the scheduler.
     pub body: B,
@@ -70,7 +69,6 @@ pub enum Input<B> {
     Scanned { found: Option<(Vec<usize>, Vec<usize>)> },
     /// `None` after a database error.
     Leased { target: usize, leased: Option<Leased<B>> },
-    /// A request has completed.
     Attempted { target: usize, messages: Vec<(Message<B>, Outcome)> },
     /// The row updates succeeded, or must all be repeated.
     Settled { messages: Vec<(usize, Message<B>, Disposition)>, succeeded: bool },

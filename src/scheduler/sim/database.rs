@@ -7,7 +7,6 @@ use super::model::{Event, MESSAGE_BYTES, new_message};
 use crate::outcome::{HoldReason, NextTry, SUSPECT_DELIVERIES};
 use crate::scheduler::types::{HeldSummary, Message, Source};
 
-/// CPU time per event.
 const EVENT_COST: Duration = Duration::from_micros(20);
 /// The fixed CPU cost of a transaction, as a number of events.
 const TRANSACTION_EVENTS: u32 = 20;
@@ -16,7 +15,7 @@ const CORES: u32 = 2;
 const WAIT: Duration = Duration::from_millis(2);
 const MAX_SUSPECTS: usize = 16;
 const LEASE: Duration = Duration::from_secs(60);
-/// Each lease is extended by a different amount, up to this.
+/// The most extra time added to a lease to stagger expiry.
 const MAX_LEASE_JITTER: Duration = Duration::from_secs(30);
 const MAX_BACKOFF: Duration = Duration::from_secs(60);
 

@@ -29,7 +29,6 @@ pub struct Plan {
 /// An event type and its producer. Fault frequencies mean one event in N; 0 disables the fault.
 #[derive(Clone, Default)]
 pub struct Workload {
-    /// Events already queued at the start.
     pub backlog: usize,
     /// Events sent per second.
     pub rate: f64,

@@ -5,7 +5,6 @@ use std::time::Instant;
 
 use super::model::{Address, Event, EventRecord};
 
-/// A long poll.
 #[derive(Clone, Copy)]
 pub struct Poll {
     pub to: Address,
@@ -19,7 +18,6 @@ pub struct Queue {
     pub visible: VecDeque<Event>,
     /// Ordered by the time at which each message becomes visible again.
     pub invisible: VecDeque<(Instant, Event)>,
-    /// Polls that wait for a message.
     pub polls: VecDeque<Poll>,
 }
 

@@ -50,12 +50,12 @@ pub struct World {
     /// Fractional events carried over to the next production step, by type.
     carry: Vec<f64>,
     producing_until: Instant,
-    /// Microseconds to commit, from when an event was both received and applicable, by type.
+    /// Commit latencies in microseconds, by type. Timing starts once an event is received and can
+    /// be applied.
     pub waits: Vec<Vec<u32>>,
     pub receives: usize,
     pub polls: usize,
     pub held: usize,
-    /// Number of holds, by reason.
     pub reasons: BTreeMap<HoldReason, usize>,
     /// Real time spent in scheduler code.
     pub scheduler_time: Duration,
@@ -141,8 +141,6 @@ impl World {
         Instance { scheduler, generation, wake: None, in_transaction, locked, busy: 0 }
     }
 
-    // ---- time and randomness ----
-
     pub fn seconds(&self) -> f64 {
         (self.now - self.start).as_secs_f64()
     }
@@ -186,8 +184,6 @@ impl World {
     pub fn produce_for(&mut self, seconds: f64) {
         self.producing_until = self.now + Duration::from_secs_f64(seconds);
     }
-
-    // ---- producers and queues ----
 
     fn produce(&mut self) {
         const STEP: Duration = Duration::from_millis(1);
@@ -306,8 +302,6 @@ impl World {
         self.deliver(to, Input::Deleted { queue, count });
     }
 
-    // ---- instances ----
-
     fn schedule_crash(&mut self, instance: usize) {
         if let Some(interval) = self.plan.faults.crash_interval {
             let wait = interval.mul_f64(0.5 + (self.random() % 1_000) as f64 / 1_000.0);
@@ -403,8 +397,6 @@ impl World {
             }
         }
     }
-
-    // ---- transactions ----
 
     fn is_down(&self) -> bool {
         self.is_within(self.plan.faults.down)
@@ -563,8 +555,6 @@ impl World {
         self.deliver(to, Input::Leased { event_type, count, messages });
     }
 
-    // ---- measurements ----
-
     fn sample(&mut self) {
         self.samples += 1;
         for instance in &self.instances {
@@ -617,7 +607,6 @@ impl World {
         self.records.iter().enumerate().filter(is_lost).count()
     }
 
-    /// Counts healthy events that became dead letters.
     pub fn healthy_dead_letters(&self) -> usize {
         let record = |event: Event| &self.records[event as usize];
         let is_healthy = |event: &Event| !record(*event).is_rejected && !record(*event).crashes;
@@ -634,7 +623,6 @@ impl World {
         self.percentile(99, types)
     }
 
-    /// A latency percentile over the given event types.
     pub fn percentile(&self, percent: usize, types: std::ops::Range<usize>) -> Duration {
         let mut waits: Vec<u32> = self.waits[types].iter().flatten().copied().collect();
         waits.sort_unstable();
