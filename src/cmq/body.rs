@@ -43,8 +43,8 @@ pub(super) fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<
     <&RawValue>::deserialize(deserializer).map(from_json)
 }
 
-/// Reads `msgBody`. A value that is not a valid string yields its JSON text, so that the message
-/// is held and does not hide the other messages of the response.
+/// Reads `msgBody`. An invalid value is returned as raw JSON, so one bad message cannot fail the
+/// batch.
 pub(super) fn from_json(value: &RawValue) -> Vec<u8> {
     let json = value.get();
     let body = serde_json::Deserializer::from_str(json).deserialize_bytes(Unescape);
@@ -66,7 +66,7 @@ impl Visitor<'_> for Unescape {
         while let Err(error) = std::str::from_utf8(rest) {
             let (valid, invalid) = rest.split_at(error.valid_up_to());
             let [0xed, high @ (0xb2 | 0xb3), low, after @ ..] = invalid else {
-                return Err(E::custom("the surrogate does not stand for a byte"));
+                return Err(E::custom("invalid surrogate escape in the message body"));
             };
             body.extend_from_slice(valid);
             body.push(high << 6 | low & 0x3f);

@@ -71,7 +71,6 @@ impl Endpoint {
         Ok(Self { url, host })
     }
 
-    /// The socket address, if the endpoint is on the loopback interface.
     pub fn loopback(&self) -> Option<SocketAddr> {
         loopback(&self.url)
     }
@@ -178,8 +177,8 @@ impl Client {
         Ok(message.map(|message| Message { received_at: at, ..message }))
     }
 
-    /// BatchReceiveMessage: up to `limit` (1 to 16) messages, or none if none arrives within
-    /// `polling_wait_seconds` (0 to 30).
+    /// BatchReceiveMessage: waits up to `polling_wait_seconds` (0 to 30) for up to `limit` (1 to
+    /// 16) messages.
     pub async fn batch_receive_message(
         &self,
         queue: &str,
@@ -342,7 +341,6 @@ impl Client {
     }
 }
 
-/// Converts an HTTP date to Unix seconds.
 fn seconds(date: &str) -> Option<i64> {
     Some(chrono::DateTime::parse_from_rfc2822(date).ok()?.timestamp())
 }

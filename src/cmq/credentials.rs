@@ -4,11 +4,9 @@ pub const SECRET_ID_VARIABLE: &str = "TENCENTCLOUD_SECRET_ID";
 pub const SECRET_KEY_VARIABLE: &str = "TENCENTCLOUD_SECRET_KEY";
 pub const TOKEN_VARIABLE: &str = "TENCENTCLOUD_TOKEN";
 
-/// A secret id with its key and, for temporary credentials, a token. `Debug` shows neither key nor
-/// token.
+/// API credentials. `Debug` hides the key and the token.
 #[derive(Debug, Clone)]
 pub struct Credentials {
-    /// `SecretId`, sent with each request.
     pub secret_id: String,
     secret_key: SecretString,
     token: Option<SecretString>,
@@ -33,7 +31,6 @@ impl PartialEq for Credentials {
 }
 
 impl Credentials {
-    /// An empty token is treated as absent.
     pub fn new(secret_id: String, secret_key: SecretString, token: Option<SecretString>) -> Self {
         let token = token.filter(|token| !token.expose_secret().is_empty());
         Self { secret_id, secret_key, token }

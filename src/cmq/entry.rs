@@ -57,7 +57,7 @@ fn text(value: &RawValue, max_bytes: usize) -> Option<String> {
     (text.len() <= max_bytes && !text.contains('\0')).then_some(text)
 }
 
-/// The hash of an unusable id is as distinct and as stable across deliveries as the id itself.
+/// Replaces an unusable id with its hash, which is still unique and stable across deliveries.
 fn message_id(value: &RawValue) -> String {
     text(value, MAX_MESSAGE_ID_BYTES).unwrap_or_else(|| {
         format!("sha256:{}", BASE64_STANDARD.encode(Sha256::digest(scalar(value))))

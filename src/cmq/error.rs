@@ -77,7 +77,6 @@ const CODES: &[(&[i64], ErrorClass)] = &[
     (&[10650, 10730, 6030], NoSubscriber),
 ];
 
-/// All codes that hapax knows.
 #[cfg(test)]
 pub fn known_codes() -> impl Iterator<Item = i64> {
     CODES.iter().flat_map(|(codes, _)| codes.iter().copied())

@@ -7,10 +7,9 @@ use crate::support::urlencoded;
 pub enum ArrayError {
     #[error("lacked of required parameter {0}.N")]
     Missing(String),
-    /// More elements than one request may carry.
     #[error("{0} parameter batch size is out of range")]
     TooMany(String),
-    /// The numbers have a gap, or begin neither at 0 nor at 1.
+    /// The indexes have a gap, or do not start at 0 or 1.
     #[error("{0} parameter is not consequent")]
     NotConsecutive(String),
     #[error("error: parameter {0} key format error")]
@@ -19,7 +18,6 @@ pub enum ArrayError {
     NotText(String),
 }
 
-/// The parameters of one request, in the order they were added.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Parameters(Vec<(String, Vec<u8>)>);
 

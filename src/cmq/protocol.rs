@@ -14,7 +14,6 @@ pub const DEFAULT_PATH: &str = "/v2/index.php";
 /// CMQ's limit on messages or receipt handles in one send, receive or delete request.
 pub const MAX_BATCH_MESSAGES: usize = 16;
 
-/// Largest message body, in bytes (1 MiB).
 pub const MAX_MESSAGE_BYTES: usize = 1 << 20;
 
 pub const MAX_NAME_BYTES: usize = 64;
@@ -38,11 +37,9 @@ impl ApiErrorCode {
     pub const BAD_PARAMETERS: i64 = 4000;
     /// Signature, secret id, token or clock were refused.
     pub const AUTHENTICATION_FAILED: i64 = 4100;
-    /// The queue or topic does not exist.
     pub const NO_SUCH_QUEUE: i64 = 4440;
     pub const QUEUE_FULL: i64 = 4410;
     pub const NO_SUBSCRIBER: i64 = 6030;
-    /// The total size of the messages in a request is too large.
     pub const BATCH_TOO_LARGE: i64 = 4470;
     pub const BATCH_DELETE_PARTLY_FAILED: i64 = 6010;
     pub const BATCH_DELETE_FAILED: i64 = 6020;
@@ -61,13 +58,12 @@ pub struct Message {
     pub msg_body: Vec<u8>,
     /// Valid until this delivery's visibility timeout. Empty if the response has no usable handle.
     pub receipt_handle: String,
-    /// When the message was sent.
     pub enqueue_time: i64,
     /// When the message becomes visible again unless it is deleted.
     pub next_visible_time: i64,
     /// Documented as reserved, so the value may be unreliable.
     pub dequeue_count: i64,
-    /// The time of receipt on the queue's clock, because the local clock may be wrong.
+    /// When the message was received. Uses the queue's clock, because the local one may be wrong.
     #[serde(skip)]
     pub received_at: i64,
 }

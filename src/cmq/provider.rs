@@ -76,7 +76,6 @@ impl From<Credentials> for CredentialProvider {
 }
 
 impl CredentialProvider {
-    /// Reads the credentials for the first time.
     pub async fn read(source: CredentialSource) -> Result<Self, ProviderError> {
         let current = source.read().await?;
         Ok(Self::with(source, current))

@@ -7,7 +7,6 @@ use serde_json::value::RawValue;
 use super::body::escape_invalid;
 use super::{ApiErrorCode, DeleteFailure, Message};
 
-/// How many characters of an invalid response an error quotes.
 const EXCERPT_CHARS: usize = 120;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -100,7 +99,7 @@ pub fn received_list(bytes: &[u8]) -> Parsed<Vec<Message>> {
                     messages.push(message);
                 }
             }
-            // The error could quote the entry.
+            // Do not log the error: it could quote the entry.
             Err(_) => tracing::warn!("skipped a response entry without msgBody and receiptHandle"),
         }
     }
@@ -174,7 +173,7 @@ fn read<'a, T: Deserialize<'a>>(bytes: &[u8], text: &'a str) -> Parsed<T> {
 
 fn or_no_message<T: Default>(response: Parsed<T>) -> Parsed<T> {
     match response {
-        // The outer code may be a general one.
+        // Check the message too, because `code` may be generic.
         Err(ResponseError::Refused { code, message, .. })
             if code == ApiErrorCode::NO_MESSAGE || message.contains("(10200)") =>
         {
@@ -244,7 +243,7 @@ mod tests {
         assert!(error.contains("msgInfoList") && !error.contains("secret"), "{error}");
     }
 
-    /// Otherwise the second message would be dropped as a redelivery of the first.
+    /// With equal ids, the second message would be dropped as a redelivery.
     #[test]
     fn messages_without_an_id_are_told_apart_by_their_bodies() {
         let entry = |handle: u8, body: &str| {

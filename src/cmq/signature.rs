@@ -29,7 +29,7 @@ impl SignatureMethod {
         }
     }
 
-    /// Anything but `HmacSHA256`, or nothing, means HMAC-SHA1.
+    /// Defaults to HMAC-SHA1 if the name is missing or unknown.
     pub fn from_wire_name(name: Option<&str>) -> Self {
         match name {
             Some("HmacSHA256") => Self::HmacSha256,
@@ -59,11 +59,9 @@ impl SignatureMethod {
 /// The parts of a request's destination that the signature covers.
 #[derive(Debug, Clone, Copy)]
 pub struct Target<'a> {
-    /// `GET` or `POST`.
     pub method: &'a str,
     /// Host as in the `Host` header: with the port when the URL names one.
     pub host: &'a str,
-    /// Path, from the leading `/`.
     pub path: &'a str,
 }
 
@@ -75,7 +73,7 @@ pub enum AtValues {
     LeftOut,
 }
 
-/// The text that is signed: values raw, names sorted by bytes and `_` in a name turned into `.`.
+/// Sorts parameters by name and replaces `_` in names with `.`. Values are not encoded.
 pub fn string_to_sign(target: Target<'_>, parameters: &Parameters, at_values: AtValues) -> Vec<u8> {
     let mut sorted: Vec<_> = parameters
         .iter()

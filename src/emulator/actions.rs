@@ -75,7 +75,7 @@ impl ReceiveRequest {
     }
 }
 
-/// Carries out any action that does not wait.
+/// Executes any action except a receive.
 pub fn perform(
     broker: &mut Broker,
     now: UnixMillis,

@@ -6,7 +6,6 @@ use super::queue::{Attributes, Queue, SendError, UnixMillis};
 
 pub struct NamedQueue {
     pub queue: Queue,
-    /// `queueId` of the protocol.
     pub id: String,
     pub created_at: UnixMillis,
     pub modified_at: UnixMillis,
@@ -133,7 +132,6 @@ impl Broker {
         Ok(id)
     }
 
-    /// Creates a topic unless it exists.
     pub fn create_topic(&mut self, name: &str) {
         self.topics.entry(name.to_owned()).or_default();
     }

@@ -91,7 +91,7 @@ pub(super) async fn respond(fault: Fault, response: String) -> HttpResponse {
     }
 }
 
-/// A body that ends in an error, which makes actix-web cut the connection.
+/// A body that ends in an error, so actix-web drops the connection.
 fn reset_after(start: String) -> HttpResponse {
     let error = std::io::Error::from(std::io::ErrorKind::ConnectionReset);
     HttpResponse::Ok().streaming(stream::iter([Ok(Bytes::from(start)), Err(error)]))

@@ -26,9 +26,9 @@ use crate::support::sync::lock;
 
 /// Largest request: a full batch of the largest bodies, each byte percent-encoded.
 const MAX_REQUEST_BYTES: usize = 3 * MAX_BATCH_MESSAGES * MAX_MESSAGE_BYTES + (1 << 16);
-/// Oldest and newest `Timestamp`, in seconds from now, that a signed request may carry.
+/// How far a request's `Timestamp` may differ from the server's time.
 const MAX_CLOCK_SKEW_SECONDS: u64 = 600;
-/// Longer than clients keep an idle connection, so that none is closed just when it is used again.
+/// Exceeds the clients' idle timeout, so the server never closes a connection they will reuse.
 const KEEP_ALIVE: Duration = Duration::from_secs(75);
 const WORKERS: usize = 2;
 
@@ -105,7 +105,6 @@ impl Emulator {
         self.shared.address.clone()
     }
 
-    /// Gives direct access to the queues, with the emulator's current time.
     pub fn with_broker<T>(&self, f: impl FnOnce(&mut Broker, UnixMillis) -> T) -> T {
         let now = self.shared.now();
         f(&mut self.shared.broker(), now)
@@ -264,7 +263,7 @@ fn authenticate(
     }
     let timestamp = parameters.get("Timestamp").and_then(|text| text.parse::<u64>().ok());
     if timestamp.is_none_or(|time| time.abs_diff(now / 1_000) > MAX_CLOCK_SKEW_SECONDS) {
-        return Err(ApiError::authentication("the timestamp is missing or too far from now"));
+        return Err(ApiError::authentication("the timestamp is missing or out of range"));
     }
     if credentials.token() != parameters.get("Token") {
         return Err(ApiError::authentication("invalid token"));
@@ -281,7 +280,6 @@ fn authenticate(
     }
 }
 
-/// Responds when a message arrives or the wait time ends.
 async fn long_poll(
     shared: &Shared,
     receive: &ReceiveRequest,

@@ -1,8 +1,8 @@
 //! One queue as a state machine without I/O. The caller supplies the time, which must be monotonic.
 //!
-//! Semantics follow the TDMQ for CMQ documentation (product 1111): a received message is invisible
-//! for the visibility timeout, only the handle of its latest receive deletes it, and a message that
-//! is not deleted within the maximum unacknowledged time is acknowledged by the server itself.
+//! Follows the TDMQ for CMQ documentation (product 1111). A received message is hidden for the
+//! visibility timeout, and only its latest receipt handle can delete it. Messages expire after the
+//! maximum unacknowledged time.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 
@@ -11,7 +11,6 @@ pub type UnixMillis = u64;
 /// Limit on a queue's invisible messages (documentation of product 1111).
 pub const MAX_INVISIBLE_MESSAGES: usize = 100_000;
 
-/// Queue settings. [`Attributes::check`] validates the ranges.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Attributes {
     /// Default long poll in seconds, 0 to 30.
@@ -80,7 +79,6 @@ pub struct InvalidHandle;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Received {
-    /// The same over redeliveries.
     pub message_id: String,
     pub body: Vec<u8>,
     pub receipt_handle: String,
@@ -93,7 +91,6 @@ pub struct Received {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Counts {
-    /// Can be received now.
     pub active: usize,
     /// Received and neither deleted nor visible again.
     pub inactive: usize,
@@ -111,7 +108,7 @@ struct Stored {
     id: String,
     body: Vec<u8>,
     sent_at: UnixMillis,
-    /// Start of the maximum unacknowledged time: the send, or the rewind.
+    /// When the message was sent or last rewound.
     unacked_since: UnixMillis,
     first_received_at: Option<UnixMillis>,
     receive_count: u32,
@@ -136,7 +133,7 @@ pub struct Queue {
     active: BTreeSet<Sequence>,
     /// Delayed and invisible messages by the time at which they become active.
     waking: BTreeSet<(UnixMillis, Sequence)>,
-    /// Messages by the start of their maximum unacknowledged time.
+    /// Messages ordered by `unacked_since`.
     unacked: BTreeSet<(UnixMillis, Sequence)>,
     handles: HashMap<u64, Sequence>,
     acknowledged: VecDeque<Acknowledged>,
@@ -175,7 +172,6 @@ impl Queue {
         self.messages.len() + count <= self.attributes.max_messages as usize
     }
 
-    /// Stores a message, which becomes visible after `delay_seconds`.
     pub fn send(
         &mut self,
         now: UnixMillis,
@@ -217,7 +213,7 @@ impl Queue {
         sequences.into_iter().map(|sequence| self.deliver(now, sequence)).collect()
     }
 
-    /// Deletes the message whose latest receive gave `receipt_handle`.
+    /// Deletes a message. Only its latest receipt handle is valid.
     pub fn delete(&mut self, now: UnixMillis, receipt_handle: &str) -> Result<(), InvalidHandle> {
         self.advance(now);
         let handle = parse_handle(receipt_handle).ok_or(InvalidHandle)?;
@@ -226,8 +222,8 @@ impl Queue {
         Ok(())
     }
 
-    /// Makes messages that were sent at or after `from` and deleted within the rewind window active
-    /// again, each with its old id. Returns how many.
+    /// Restores deleted messages sent at or after `from`, if still within the rewind window. They
+    /// keep their ids. Returns the number restored.
     pub fn rewind(&mut self, now: UnixMillis, from: UnixMillis) -> usize {
         self.advance(now);
         let (again, kept): (VecDeque<_>, VecDeque<_>) = std::mem::take(&mut self.acknowledged)

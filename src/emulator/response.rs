@@ -15,8 +15,7 @@ pub struct ApiError {
 }
 
 impl ApiError {
-    /// A refusal of the request's parameters; module codes as in the documentation's table of
-    /// common error codes (product 1496).
+    /// An invalid-parameter error. Module codes are from Tencent's documentation (product 1496).
     pub fn parameters(module: u32, text: impl Into<String>) -> Self {
         Self { code: ApiErrorCode::BAD_PARAMETERS, module: Some(module), text: text.into() }
     }
@@ -47,7 +46,7 @@ impl ApiError {
         Self { code: ApiErrorCode::BATCH_TOO_LARGE, module: Some(10300), text }
     }
 
-    /// Which code an invalid handle gets is not documented; 4000 is this emulator's choice.
+    /// Tencent documents no code for an invalid handle, so the emulator uses 4000.
     pub fn invalid_handle() -> Self {
         Self::parameters(10110, "the receipt handle is invalid or has expired")
     }

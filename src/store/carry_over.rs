@@ -107,7 +107,7 @@ fn step(tx: &mut DbConnection) -> QueryResult<usize> {
     }
     let claims = carry_claims(tx)?;
     if claims == 0 {
-        // MySQL commits each DROP implicitly, so an interrupted run may have done the first.
+        // MySQL autocommits DROP, so an interrupted run may have dropped this table.
         if tx.backend().has_table("horizon")? {
             carry_horizons(tx)?;
             tx.batch_execute("DROP TABLE horizon")?;

@@ -91,7 +91,7 @@ fn create_history(
          CREATE TABLE {HISTORY}_new (version VARCHAR(50) NOT NULL PRIMARY KEY)"
     );
     connection.batch_execute(&create)?;
-    // Renamed only once it is filled, because MySQL commits each DDL statement implicitly.
+    // Fill the table before renaming it, because MySQL autocommits DDL.
     let rename = format!("ALTER TABLE {HISTORY}_new RENAME TO {HISTORY}");
     if !connection.backend().has_table("held_message")?
         || !connection.backend().has_table(USER_HISTORY)?

@@ -19,7 +19,7 @@ use super::url::DatabaseUrl;
 use crate::event::Zone;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
-/// Does not cover transactions that apply events, which set their own timeout.
+/// The default timeout. Transactions that apply events set their own.
 const STATEMENT_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Limits the attempts of a transaction that keeps failing on lock contention.
@@ -88,13 +88,13 @@ impl Store {
         self.url.kind()
     }
 
-    /// A warning if times are likely to be stored in another zone than the user expects. Blocks.
+    /// Returns a warning if times may be stored in an unexpected zone. Blocks.
     pub fn time_zone_warning(&self) -> Option<String> {
         match self.url.time_zone() {
             None => time_zone::mismatch_warning(self.default_zone().ok()?),
             Some(zone) if zone == Zone::UTC || self.kind().has_time_types => None,
             Some(zone) => Some(format!(
-                "times are bound in {zone}, but CURRENT_TIMESTAMP and datetime('now') are always \
+                "hapax writes times in {zone}, but CURRENT_TIMESTAMP and datetime('now') are always \
                  UTC on SQLite; add the offset where you use them: datetime('now', '{}')",
                 zone.local(chrono::Utc::now()).offset()
             )),

@@ -1,4 +1,4 @@
-//! `hapax_queue`: the id settings with which each queue was last consumed.
+//! `hapax_queue`: each queue's last-used event id settings.
 
 use diesel::prelude::*;
 

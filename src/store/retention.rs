@@ -50,8 +50,8 @@ pub fn sync_retention_policy(
     store.transact_here(ensure).or_else(|_| store.transact_here(ensure))
 }
 
-/// Returns the policy of an event type, inserting the type if it is new. The configured source
-/// `event_time` replaces the stored one only if no claim or horizon depends on the stored one.
+/// Returns an event type's policy, inserting the type if new. Updates the stored `event_time`
+/// source unless a claim or horizon depends on it.
 ///
 /// Fails with a unique violation if another instance inserts the type concurrently.
 pub fn ensure_retention_policy(

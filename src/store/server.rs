@@ -2,8 +2,8 @@ use super::connection::DbConnection;
 use super::pool::Store;
 use crate::event::Zone;
 
-/// The zone that the server gives to other sessions of this user; UTC on SQLite. `None` if the
-/// server is unreachable, or has daylight saving time without reporting an IANA name. Blocks.
+/// The server's default time zone; UTC on SQLite. `None` if the server is unreachable or its zone
+/// cannot be identified. Blocks.
 pub fn server_time_zone(store: &Store) -> Option<Zone> {
     store.default_zone().ok().flatten()
 }

@@ -10,7 +10,7 @@ use diesel::sql_types::{Nullable, Text};
 
 use super::connection::{DbConnection, MultiBackend, MultiRawValue};
 
-/// The form in which `text` is written and looked up.
+/// Encodes `text` for storage and lookups.
 pub fn storable(tx: &mut DbConnection, text: &str) -> QueryResult<String> {
     let mut text = text.to_owned();
     tx.backend().make_storable(vec![&mut text])?;
@@ -58,7 +58,7 @@ impl From<DecodedOption> for Option<String> {
     }
 }
 
-/// Keeps error details within MySQL's 64 KiB TEXT. Otherwise the message could never be held.
+/// Keeps error details within MySQL's 64 KiB TEXT, so that holding a message cannot overflow it.
 const MAX_DETAIL_CHARS: usize = 4_000;
 
 /// Truncates an error detail and replaces NUL, which PostgreSQL cannot store.

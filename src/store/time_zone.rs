@@ -1,4 +1,4 @@
-//! The time zone of hapax's sessions, and the one that the server gives to other clients.
+//! Session and server time zones.
 
 use chrono::{NaiveDateTime, Utc};
 use diesel::QueryableByName;
@@ -7,7 +7,7 @@ use diesel::sql_types::{BigInt, Text, Timestamp};
 
 use crate::event::Zone;
 
-/// Begins the connection error for a zone that the server cannot use. The pool passes on only text.
+/// The prefix that marks unsupported-zone errors, because the pool reports errors only as text.
 const UNSUPPORTED: &str = "database.time_zone: ";
 
 /// The offset of the server's default zone at one moment.
@@ -36,12 +36,12 @@ pub(super) fn identify(samples: &[ZoneSample]) -> Option<Zone> {
     [Some(Zone::UTC), named, fixed].into_iter().flatten().find(fits)
 }
 
-/// The warning for a configuration without `database.time_zone`, unless the `server` is in UTC.
+/// Warns that `database.time_zone` is unset, unless the server uses UTC.
 pub(super) fn mismatch_warning(server: Option<Zone>) -> Option<String> {
     let (zone, value) = match server {
         Some(zone) if zone == Zone::UTC => return None,
         Some(zone) => (zone.to_string(), format!("\"{zone}\"")),
-        None => ("one with daylight saving time".to_owned(), "its IANA name".to_owned()),
+        None => ("a zone with daylight saving time".to_owned(), "its IANA name".to_owned()),
     };
     Some(format!(
         "the server's time zone is {zone}, but hapax uses UTC for NOW(), column defaults and bound \

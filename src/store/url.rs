@@ -1,5 +1,3 @@
-//! Database URLs: the scheme selects the database.
-
 use std::fmt;
 
 use diesel::result::ConnectionError;
@@ -33,7 +31,6 @@ pub enum DatabaseUrlError {
     /// The backend's Cargo feature is disabled.
     #[error("this build of hapax does not support {0}; rebuild it with --features {0}")]
     NotBuilt(&'static str),
-    /// The user name or password is not percent-encoded.
     #[error(
         "the user name or password contains reserved characters; percent-encode them (@ as %40, \
          / as %2F, # as %23, % as %25), or set database.password instead"
@@ -43,10 +40,8 @@ pub enum DatabaseUrlError {
     UnknownParameter(String, String),
     #[error("invalid URL ({0}); expected a URL like postgres://USER@HOST:5432/DATABASE")]
     NoUrl(&'static str),
-    /// A MySQL URL has no database name.
     #[error("the URL names no database; add one: …:3306/DATABASE")]
     NoDatabase,
-    /// A SQLite URL has no file path.
     #[error("sqlite:// must be followed by the path of a file, for example sqlite://data/app.db")]
     NoFile,
 }
@@ -68,7 +63,6 @@ impl DatabaseUrl {
         Self { time_zone, ..self }
     }
 
-    /// The URL in the form that the client library expects.
     pub(super) fn connection_string(&self) -> String {
         (self.kind.connection_string)(self.expose())
     }
@@ -82,7 +76,7 @@ impl DatabaseUrl {
         })
     }
 
-    /// A client library's error message may quote the connection string.
+    /// Redacts passwords, which client library errors may quote.
     fn without_secrets(&self, text: String) -> String {
         self.passwords().iter().fold(text, |text, secret| text.replace(secret, "…"))
     }
@@ -233,7 +227,7 @@ impl fmt::Display for DatabaseUrl {
     }
 }
 
-/// Also removes the query string, which may contain a password.
+/// Removes the password and the query string, which may also contain one.
 fn without_password(url: &str) -> String {
     let parsed = url::Url::parse(url).ok().filter(|parsed| !parsed.cannot_be_a_base());
     let shown = parsed.and_then(|mut parsed| {

@@ -113,7 +113,7 @@ fn attributes_out_of_range_are_named() {
     assert_eq!(attributes.check(), Err("visibilityTimeout"));
 }
 
-/// The same queue written the slow and obvious way: every message in one list.
+/// A simple reference model of the queue.
 #[derive(Default)]
 struct Naive {
     messages: Vec<NaiveMessage>,

@@ -1,4 +1,4 @@
-//! Resolves the destinations that SQL analysis finds to the columns of a database.
+//! Looks up the database column for each statement parameter.
 
 #![allow(dead_code, reason = "each backend uses only some of these items")]
 
@@ -24,12 +24,11 @@ pub struct CatalogColumn {
 }
 
 impl CatalogColumn {
-    /// The first word of the type.
     pub fn type_name(&self) -> &str {
         self.sql_type.split([' ', '(']).next().unwrap_or_default()
     }
 
-    /// A number in the parentheses of the type.
+    /// A type modifier, such as 12 or 2 in `decimal(12,2)`.
     pub fn modifier(&self, index: usize) -> Option<i64> {
         let list = self.sql_type.split_once('(')?.1.split_once(')')?.0;
         list.split(',').nth(index)?.trim().parse().ok()
@@ -44,7 +43,6 @@ impl CatalogColumn {
     }
 }
 
-/// The columns that have been looked up, by table or procedure.
 #[derive(Default)]
 pub struct Catalog(BTreeMap<(Table, bool), Vec<CatalogColumn>>);
 
@@ -81,8 +79,8 @@ impl Catalog {
     }
 }
 
-/// The target of a use whose column needs `column`, on a database that does not infer parameter
-/// types. A column's limits apply only to a value that is stored in it unchanged.
+/// Derives a parameter's type from its column, for databases that do not infer it. The column's
+/// limits apply only if the value is stored unchanged.
 pub fn target(used: &Use, column: ParameterTarget, has_exact_arithmetic: bool) -> ParameterTarget {
     use ColumnType::{DoubleDecimal, Enum, Integer, Json, Number, Text, Time, Unknown};
     let is_stored = used.is_stored || matches!(used.destination, Destination::Argument(..));
@@ -91,7 +89,7 @@ pub fn target(used: &Use, column: ParameterTarget, has_exact_arithmetic: bool) -
         (Role::Factor | Role::Term, Number(_)) => Number(None),
         (Role::Factor | Role::Term, DoubleDecimal) => DoubleDecimal,
         (Role::Factor | Role::Term, _) if used.is_range => Number(None),
-        // Without a column that keeps a fraction, the result could be rounded.
+        // Require an integer, because a fractional result could be rounded.
         (Role::Factor | Role::Term, _) if has_exact_arithmetic => Integer(None),
         (Role::Factor | Role::Term, _) => ColumnType::signed(64),
         (Role::Concatenated, Text { repertoire, .. }) => Text { max_chars: None, repertoire },

@@ -10,11 +10,9 @@ pub struct BackendInfo {
     /// Whether an upsert that updates one row reports two affected rows.
     pub counts_upserts_twice: bool,
     pub procedures_commit: bool,
-    /// Whether only one transaction can write at a time.
     pub has_one_writer: bool,
     /// Whether the database is a server, with sessions and passwords, rather than a file.
     pub is_server: bool,
-    /// Whether the URL must name a database because there is no default.
     pub requires_database_name: bool,
     /// The allowed URL parameters. Client libraries may ignore unknown ones, so a misspelt
     /// `sslmode` would otherwise connect without encryption.

@@ -13,18 +13,17 @@ pub struct Step {
     pub statement: Statement,
     /// The number of rows that each execution must change, if it is checked.
     pub rows: Option<usize>,
-    /// Its position among the applier's statements, from 1.
+    /// The statement's 1-based position in the applier.
     pub number: usize,
-    /// Whether it runs once for each element of an array instead of once per event.
+    /// Whether the step runs per array element instead of per event.
     pub repeats: bool,
 }
 
 /// Statements that each event runs in order, prepared for one database.
 #[derive(Debug, Clone, Default)]
 pub struct Plan {
-    /// The statements as they are sent.
     pub steps: Vec<Step>,
-    /// For each step, a target for each occurrence of a parameter.
+    /// The parameter types of each step.
     pub targets: Vec<Vec<ParameterTarget>>,
     /// MySQL and SQLite: a query that returns 1 while the column types are unchanged.
     pub unchanged: String,
@@ -50,11 +49,11 @@ impl<'a> StepValues<'a> {
 }
 
 pub trait ScriptOps {
-    /// Has the database validate the statements, and finds the types of their parameters.
+    /// Validates the statements on the database and finds their parameter types.
     fn plan(&mut self, steps: &[Step]) -> QueryResult<Plan>;
 
-    /// Whether the column types are still those of the plan. Databases on which they can change
-    /// later in the transaction check in [`Self::run`] instead.
+    /// Whether the plan's column types are current. Backends where types can change mid-transaction
+    /// check in [`Self::run`] instead.
     fn is_current(&mut self, _: &Plan) -> QueryResult<bool> {
         Ok(true)
     }
@@ -85,7 +84,6 @@ pub trait ScriptOps {
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Failure {
-    /// The event's index in the batch.
     pub event: usize,
     pub class: ErrorClass,
     pub reason: String,
@@ -134,8 +132,7 @@ impl Step {
         ))
     }
 
-    /// Returns the event's failure, if any, given the result of one execution. Errors that the
-    /// event did not cause are propagated.
+    /// Checks one execution's result. Propagates errors that the event did not cause.
     fn check_result(
         &self,
         connection: &mut impl TransactionOps,

@@ -14,9 +14,8 @@ use crate::store::types::{
 };
 
 pub trait TransactionOps {
-    /// Sets up a new connection. Returns backend-specific state for later calls, which use it to
-    /// reset the session or to detect that the session or file has been swapped. `path` is the
-    /// connection string.
+    /// Sets up a new connection to `path`. Later calls use the returned state to reset the session,
+    /// or to detect a replaced session or file.
     fn init_session(&mut self, path: &str) -> QueryResult<String>;
 
     /// Checks that the server responds and accepts writes. After a failover, an open connection may
@@ -122,8 +121,7 @@ pub trait MessageOps {
         Ok(())
     }
 
-    /// SQL that selects each of these outbox messages as `id`, and the previous message with the
-    /// same ordering key as `behind`.
+    /// SQL that pairs each outbox message (`id`) with its predecessor by ordering key (`behind`).
     fn predecessors_sql(&self, ids: &[i64], skip_dead_letters: bool) -> String {
         let alive = if skip_dead_letters { "AND b.next_try IS NOT NULL" } else { "" };
         let ids: Vec<String> = ids.iter().map(i64::to_string).collect();
@@ -160,10 +158,8 @@ pub trait ServerOps {
 
     fn now(&mut self) -> QueryResult<NaiveDateTime>;
 
-    /// The maximum number of concurrent connections for this user; `None` if unlimited.
     fn connection_limit(&mut self) -> QueryResult<Option<i64>>;
 
-    /// One warning for each server setting that would break a guarantee of hapax.
     fn warnings(&mut self) -> QueryResult<Vec<String>>;
 
     /// Advice about likely mistakes in the user's schema or server tuning.
@@ -200,7 +196,6 @@ pub trait SchemaOps {
     /// The columns of all tables, in definition order.
     fn columns(&mut self) -> QueryResult<Vec<Column>>;
 
-    /// Creates a scratch schema (PostgreSQL), database (MySQL) or file (SQLite).
     fn create_scratch_schema(&mut self, name: &str) -> QueryResult<()>;
 
     /// Whether this connection uses the scratch schema. A proxy may drop the option that selects
@@ -212,7 +207,6 @@ pub trait SchemaOps {
     /// Drops a scratch schema and its contents. `target` is its connection string.
     fn drop_scratch_schema(&mut self, name: &str, target: &str) -> QueryResult<()>;
 
-    /// Terminates all other sessions in a scratch schema. Returns the number terminated.
     fn end_sessions(&mut self, name: &str) -> QueryResult<usize>;
 }
 
@@ -225,8 +219,8 @@ pub struct Column {
     /// A SQL expression that renders the value as text.
     #[diesel(sql_type = Text)]
     pub as_text: String,
-    /// The column, as `table.name`, that generates this column's values: itself if it is
-    /// auto-incremented, or else the column that its foreign key references.
+    /// The source of generated ids, as `table.name`: this column if auto-incremented, otherwise its
+    /// foreign key's target.
     #[diesel(sql_type = Nullable<Text>)]
     pub numbered_as: Option<String>,
 }

@@ -1,5 +1,3 @@
-//! Read-only queries on held messages.
-
 use chrono::NaiveDateTime;
 use diesel::prelude::*;
 
@@ -36,7 +34,6 @@ pub struct HeldMessage {
 }
 
 impl HeldMessage {
-    /// The index of a split element.
     pub fn element_index(&self) -> Option<u32> {
         self.element.map(i32::cast_unsigned)
     }
@@ -68,11 +65,11 @@ pub struct HeldFilter {
     pub event_type: Option<String>,
     pub cause: Option<i64>,
     pub only_dead_letters: bool,
-    /// Only those with, or only those without, a scheduled retry.
+    /// Filters by whether a retry is scheduled.
     pub is_retrying: Option<bool>,
     pub reason: Option<&'static str>,
     pub exclude_in_doubt: bool,
-    /// Compared with the time when the message was first held.
+    /// An upper bound on `first_held_at`.
     pub held_before: Option<NaiveDateTime>,
     pub after_id: Option<i64>,
 }
@@ -87,7 +84,6 @@ pub fn list_held(
     filtered(tx, consumer, filter, limit)?.select(HeldMessage::as_select()).load(tx)
 }
 
-/// Like [`list_held`], without the bodies.
 pub fn list_held_brief(
     tx: &mut DbConnection,
     consumer: &str,
@@ -174,7 +170,6 @@ pub fn find_by_hold_key(
         .optional()
 }
 
-/// The id of the newest message with this cause.
 pub fn newest_of_cause(
     tx: &mut DbConnection,
     consumer: &str,

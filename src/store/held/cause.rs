@@ -16,7 +16,7 @@ use crate::store::types::EventKey;
 
 /// A cause younger than this is reported without looking up its oldest message.
 const MIN_AGE_FOR_LOOKUP: TimeDelta = TimeDelta::seconds(30);
-/// These two limit the extra lookups in a scan, because a slow scan would look like an outage.
+/// Limits the lookups per scan, because a slow scan would look like an outage.
 const MAX_LOOKUPS: usize = 20;
 pub const LOOKUP_TIME_BUDGET: Duration = Duration::from_secs(2);
 const MAX_CAUSE_CHARS: usize = 200;
@@ -58,8 +58,8 @@ pub fn held_causes(tx: &mut DbConnection, consumer: &str) -> QueryResult<Vec<Hel
         .select(HeldCause::as_select())
         .load(tx)?;
     let before = chrono::Utc::now().naive_utc() - MIN_AGE_FOR_LOOKUP;
-    // A steady stream of briefly held messages keeps a cause alive although none of them is old, so
-    // report the age of the oldest message that is still held.
+    // Report the age of the oldest message still held. The cause itself can be much older if new
+    // messages keep arriving.
     let needs_lookup = |cause: &&mut HeldCause| cause.goes_on() && cause.first_held_at < before;
     let started = Instant::now();
     let has_time = |_: &&mut HeldCause| started.elapsed() < LOOKUP_TIME_BUDGET;
@@ -81,7 +81,6 @@ pub struct CauseDelta {
     pub since: Option<NaiveDateTime>,
 }
 
-/// The identifying columns of a `held_cause` row.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Cause {
     pub id: i64,

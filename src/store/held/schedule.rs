@@ -13,7 +13,6 @@ use crate::store::connection::DbConnection;
 use crate::store::schema::{hapax_paused as paused, held_cause as c, held_message as h};
 use crate::store::text::{Decoded, storable};
 
-/// The result of [`scan_held`].
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct HeldScan {
     /// The event types that have due messages.
@@ -78,7 +77,7 @@ pub fn scan_held(
     let (held, started) = (types_of(&causes), Instant::now());
     // One query per type, because MariaDB would do a full scan for a combined query.
     for event_type in event_types.iter().filter(|event_type| held.contains(event_type)) {
-        // Out of time: assume the type is due. At worst, leasing then finds nothing.
+        // The time budget is spent, so assume the type is due. At worst, nothing is leased.
         if started.elapsed() > LOOKUP_TIME_BUDGET {
             due_types.push(event_type.clone());
             continue;
@@ -172,7 +171,7 @@ pub fn recheck_held_copies(
     only_corrections: bool,
 ) -> QueryResult<()> {
     let now = tx.backend().now()?;
-    // Conflicts were compared already.
+    // Skip conflicts, which were already compared with the claim.
     let is_eligible = |reason: &HoldReason| {
         if only_corrections {
             *reason == HoldReason::InHand

@@ -1,5 +1,3 @@
-//! Locks, updates and deletes held messages.
-
 use std::collections::{BTreeMap, HashMap, HashSet};
 
 use chrono::NaiveDateTime;
@@ -53,7 +51,6 @@ pub struct HeldUpdate<'a> {
     /// The event id and type under the current configuration, if the body can be parsed.
     pub event: Option<(&'a str, &'a str)>,
     pub reason: HoldReason,
-    /// A human-readable explanation.
     pub detail: &'a str,
     /// The number of attempts with no recorded outcome.
     pub tries: i32,
@@ -61,13 +58,11 @@ pub struct HeldUpdate<'a> {
     pub next_try: Option<NaiveDateTime>,
     /// When the event first failed in a transaction of its own.
     pub failing_since: Option<NaiveDateTime>,
-    /// The current time, if this attempt ended in doubt. An operator's decision covers only claims
-    /// made before it.
+    /// Set to now if the attempt ended in doubt. An operator's decision covers only earlier claims.
     pub in_doubt_since: Option<NaiveDateTime>,
 }
 
 impl<'a> HeldUpdate<'a> {
-    /// An update that makes the message a dead letter with this reason.
     pub fn dead_letter(message: &'a HeldMessage, reason: HoldReason) -> Self {
         Self {
             message,

@@ -27,8 +27,7 @@ pub fn retry_outgoing(
         .execute(tx)
 }
 
-/// Discards messages, records the decisions and releases their followers. Returns the number
-/// discarded.
+/// Discards messages, records the decisions and unblocks later messages. Returns the count.
 ///
 /// A message can be discarded if it is a dead letter, or if it is not in flight and its target is
 /// paused or no longer `declared`. `lease` is used as in [`retry_outgoing`].
@@ -71,7 +70,6 @@ pub fn discard_outgoing(
     Ok(ids.len())
 }
 
-/// Records discarded outbox messages alongside the other decisions about their events.
 fn record_outbox_discards(
     tx: &mut DbConnection,
     consumer: &str,

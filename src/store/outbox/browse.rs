@@ -84,7 +84,6 @@ pub fn find_outgoing(
     message.select((OutboxMessage::as_select(), o::payload)).first(tx).optional()
 }
 
-/// Messages by their keys, oldest first.
 pub fn outgoing_by_key(tx: &mut DbConnection, keys: &[Hash]) -> QueryResult<Vec<OutboxMessage>> {
     let keys: Vec<&[u8]> = keys.iter().map(Hash::as_slice).collect();
     let found = o::table.filter(o::message_key.eq_any(keys)).order(o::id);

@@ -8,8 +8,7 @@ use super::browse::OutboxMessage;
 use crate::store::connection::DbConnection;
 use crate::store::schema::outbox_message as o;
 
-/// Tolerance when matching a lease end estimated locally against the stored one. Every lease is
-/// more than twice as long.
+/// The allowed error in a locally estimated lease expiry. Less than half of any lease.
 const LEASE_SLACK: TimeDelta = TimeDelta::milliseconds(2_900);
 
 #[derive(Debug, Clone, Copy)]
@@ -20,7 +19,6 @@ pub struct LeaseRequest<'a> {
     /// a long-running transaction.
     pub from: Option<NaiveDateTime>,
     pub limit: i64,
-    /// How long other instances must leave the messages alone.
     pub lease: TimeDelta,
     /// Whether a dead letter blocks later messages with its ordering key.
     pub stops_at_dead: bool,
@@ -55,8 +53,8 @@ pub enum Lease {
 }
 
 impl Lease {
-    /// The range that `next_try` lies in while the lease is ours. A lease by another instance moves
-    /// it by more than twice [`LEASE_SLACK`], and so out of the range.
+    /// The expected range of `next_try` while this instance holds the lease. Another instance's
+    /// lease always falls outside this range.
     pub(super) fn next_try(self, now: NaiveDateTime) -> (NaiveDateTime, NaiveDateTime) {
         match self {
             Self::Until(until) => (until, until),

@@ -76,9 +76,9 @@ pub fn settle_outgoing(tx: &mut DbConnection, sent: &[Hash], unsent: &[Unsent]) 
     Ok(())
 }
 
-/// Postpones messages until their predecessors are sent or discarded. Locks the predecessors so
-/// that no wakeup is lost: a concurrent sender either runs later and releases the followers, or has
-/// already finished, in which case they become due now.
+/// Postpones messages until their predecessors are sent or discarded. Locks the predecessors, so a
+/// concurrent send cannot cause a lost wakeup. If a predecessor is already gone, its follower
+/// becomes due now.
 pub fn postpone_followers(tx: &mut DbConnection, followers: &[Follower]) -> QueryResult<()> {
     let ids: Vec<i64> = followers.iter().map(|follower| follower.predecessor).collect();
     let before = || o::table.filter(o::id.eq_any(&ids));

@@ -4,7 +4,6 @@ use chrono::NaiveDateTime;
 use diesel::prelude::*;
 use sha2::{Digest as _, Sha256};
 
-/// The size of an event key or a stored digest.
 pub const HASH_BYTES: usize = 16;
 /// A SHA-256 hash, truncated for storage.
 pub type Hash = [u8; HASH_BYTES];
@@ -12,7 +11,6 @@ pub type Hash = [u8; HASH_BYTES];
 /// Identifies an event in the tables: a hash of the consumer name and the event id.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct EventKey {
-    /// The column `event_key`.
     pub bytes: Hash,
     /// The other half of the hash. Stored digests are XORed with it, so two ids whose keys collide
     /// are never taken for duplicates, even if their payloads are equal.
@@ -30,8 +28,8 @@ impl EventKey {
         Self { bytes: half(0), mask: half(HASH_BYTES) }
     }
 
-    /// The key that a reapply claims. The same `reason` gives the same key, so repeating the
-    /// command has no effect. Event ids cannot contain NUL, so no real event has this key.
+    /// The claim key for reapplying an event. Repeating a `reason` repeats the key, so the command
+    /// is idempotent. The NUL separator prevents collisions with real event ids.
     pub fn for_reapply(consumer: &str, event_id: &str, reason: &str) -> Self {
         Self::new(consumer, &format!("{event_id}\0{reason}"))
     }

@@ -23,13 +23,13 @@ pub enum TimeType {
 #[derive(Debug, PartialEq, Eq)]
 pub struct Repertoire {
     pub name: String,
-    /// Its characters outside ASCII, in ascending order.
+    /// The non-ASCII characters, sorted.
     pub characters: Vec<char>,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub enum ColumnType {
-    /// Not known, on a database that rounds or coerces without an error.
+    /// The type is unknown, and the database may silently coerce the value.
     #[default]
     Unknown,
     /// A type that the database validates itself.
@@ -47,9 +47,7 @@ pub enum ColumnType {
     },
     /// MySQL's ENUM or SET. [`ParameterTarget::sql_type`] lists the allowed values.
     Enum,
-    /// PostgreSQL's boolean.
     Boolean,
-    /// PostgreSQL's UUID.
     Uuid,
     Bytes,
     Json,
@@ -71,7 +69,7 @@ impl ColumnType {
     }
 }
 
-/// What a statement needs for one occurrence of a parameter.
+/// The type required for one use of a parameter.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ParameterTarget {
     pub column_type: ColumnType,

@@ -1,6 +1,5 @@
 use diesel::result::{DatabaseErrorKind, Error};
 
-/// Determines how a database error is handled.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ErrorClass {
     /// Retrying cannot help: an invalid value, or a CHECK or NOT NULL violation.
@@ -77,7 +76,7 @@ pub fn classify_common(error: &Error) -> Option<ErrorClass> {
         return Some(reason.class());
     }
     match error {
-        // Decided by kind, because later statements may have cleared the server's error code.
+        // Use the error kind, because later statements may have cleared the error code.
         Error::DatabaseError(DatabaseErrorKind::SerializationFailure, _) => {
             Some(ErrorClass::Contended)
         }
@@ -93,11 +92,10 @@ pub fn classify_common(error: &Error) -> Option<ErrorClass> {
     }
 }
 
-/// The error with which a transaction's closure requests a rollback.
+/// Returned by a transaction's closure to roll back.
 #[derive(Debug)]
 pub enum Abort<R> {
     Database(Error),
-    /// The caller's own reason for rolling back.
     Refused(R),
 }
 

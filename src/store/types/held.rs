@@ -18,7 +18,6 @@ pub struct NewHeldMessage {
     pub event_type: Option<String>,
     /// From `HoldReason::as_str`.
     pub reason: &'static str,
-    /// A human-readable explanation.
     pub detail: String,
     /// The body exactly as received, or the excerpt for a split element.
     pub body: Vec<u8>,

@@ -37,7 +37,7 @@ impl Value<'_> {
         }
     }
 
-    /// Its approximate size in a request, in bytes.
+    /// The approximate encoded size in bytes.
     pub fn size(&self) -> usize {
         match self {
             Self::Text(text) | Self::Json(text) => text.len(),

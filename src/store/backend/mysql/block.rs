@@ -1,8 +1,8 @@
 //! The anonymous block in which MariaDB runs a whole batch.
 //!
-//! The events arrive as the rows of a JSON_TABLE. Statements are executed with parameters, because
-//! a block variable would have another collation and precision than a bound value. Each value must
-//! also keep its own type, so events whose values differ in type get separate loops.
+//! Events are passed as JSON_TABLE rows. Values are bound as parameters, because block variables
+//! would change their collation and precision. Each combination of value types gets its own loop,
+//! so values keep their types.
 
 use std::fmt::Write;
 
@@ -46,7 +46,7 @@ impl WireType {
         }
     }
 
-    /// The value in a column that was read as text.
+    /// SQL that casts a text column to this type.
     fn cast(self, column: String) -> String {
         match self {
             Self::Integer => format!("CAST({column} AS SIGNED)"),
@@ -133,8 +133,8 @@ fn json_table(rows: &str, types: &[WireType]) -> String {
     format!("SELECT * FROM JSON_TABLE({rows}, '$[*]' COLUMNS (n FOR ORDINALITY{columns})) AS given")
 }
 
-/// An event's values. A repeating step takes one column, with the JSON text of its executions:
-/// the values of each, followed by the number of its variant.
+/// Encodes an event as a row. A repeating step is one JSON column, which lists each execution's
+/// values and variant number.
 fn row(plan: &Plan, event: &[StepValues<'_>], variants: &mut [Variants]) -> String {
     let mut columns = Vec::new();
     for ((step, values), variants) in plan.steps.iter().zip(event).zip(variants) {
@@ -155,7 +155,7 @@ fn row(plan: &Plan, event: &[StepValues<'_>], variants: &mut [Variants]) -> Stri
     array(columns)
 }
 
-/// The statements for each event whose values have the same types as those of `event`.
+/// Builds the loop body for events with the same value types as `event`.
 fn steps(plan: &Plan, event: &[StepValues<'_>], variants: &[Variants]) -> String {
     let mut columns = (0..).map(|index| format!("hapax.c{index}"));
     let mut sql = String::new();

@@ -77,7 +77,7 @@ impl ClaimOps for MysqlConnection {
         if sql.is_empty() { Ok(()) } else { self.batch_execute(&sql) }
     }
 
-    /// Keeps the current transaction's mark, because it too may be committed prematurely.
+    /// Keeps this transaction's in-doubt mark, in case it is also committed prematurely.
     fn delete_claim(
         &mut self,
         key: &EventKey,
@@ -183,7 +183,6 @@ fn is_known_claim(error: &Error) -> bool {
     }
 }
 
-/// Appends an INSERT into `processed_event_time`, unless `claims` is empty.
 pub fn push_event_times(sql: &mut String, claims: &[DatedClaim]) {
     for (index, DatedClaim { event_type, key, event_time }) in claims.iter().enumerate() {
         let begin = if index == 0 { "INSERT INTO processed_event_time VALUES " } else { ", " };

@@ -82,7 +82,7 @@ fn scratch_url(url: &str, name: &str) -> String {
 fn connect(target: &str) -> Result<MysqlConnection, ConnectionError> {
     let mut url = Url::parse(target)
         .map_err(|error| ConnectionError::InvalidConnectionUrl(error.to_string()))?;
-    // As in diesel, the last of a repeated parameter counts and the mode is case-insensitive.
+    // Match diesel: the last duplicate parameter wins, and `ssl_mode` ignores case.
     let mut parameters: HashMap<String, String> = url.query_pairs().into_owned().collect();
     let mode = parameters.remove("ssl_mode").unwrap_or_default().to_lowercase();
     let accepts_any_certificate = mode == "required" && !parameters.contains_key("ssl_ca");
@@ -103,7 +103,7 @@ fn connect(target: &str) -> Result<MysqlConnection, ConnectionError> {
     Ok(connection)
 }
 
-/// Connection errors have no code.
+/// Matches the message, because connection errors have no code.
 fn is_certificate_error(error: &ConnectionError) -> bool {
     let text = error.to_string().to_lowercase();
     text.contains("ssl") && (text.contains("certificate") || text.contains("verification"))

@@ -2,8 +2,8 @@
 
 const MAX_CHUNK_BYTES: usize = 3 << 20;
 
-/// Covers the ids, names and times of a row. It also limits a chunk to 1,536 rows, which keeps a
-/// statement below the protocol's 65,535 parameters.
+/// Allowance for a row's ids, names and times. It caps a chunk at 1,536 rows, to stay below MySQL's
+/// limit of 65,535 parameters.
 const ROW_OVERHEAD_BYTES: usize = 2 << 10;
 
 /// Splits rows into one chunk per statement. `bytes` is the size of a row's long values. A row

@@ -44,7 +44,7 @@ impl ScriptOps for MysqlConnection {
                 }
                 Err(error) => return Err(error),
             };
-            // This locks the table definitions until the transaction ends. It fails for a CALL.
+            // EXPLAIN locks the table definitions until the transaction ends. It fails for CALL.
             _ = self.batch_execute(&format!("EXPLAIN {}", sent.sql(|_| "NULL".to_owned())));
             targets.push(types.targets(self, &step.statement)?);
             step.statement = sent;
@@ -162,7 +162,6 @@ fn prepare(connection: &mut MysqlConnection, statement: &Statement) -> QueryResu
     connection.batch_execute(&format!("PREPARE hapax FROM {text}; DEALLOCATE PREPARE hapax"))
 }
 
-/// Runs the events one by one, up to the first that fails.
 fn run_one_by_one(
     connection: &mut MysqlConnection,
     plan: &Plan,
@@ -233,7 +232,7 @@ impl ToSql<Nullable<Text>, Mysql> for Value<'_> {
     }
 }
 
-/// MySQL takes a decimal as its digits.
+/// Decimals are sent as text.
 impl ToSql<Numeric, Mysql> for Value<'_> {
     fn to_sql<'b>(&'b self, out: &mut Output<'b, '_, Mysql>) -> diesel::serialize::Result {
         let Self::Decimal(digits) = self else { return Ok(IsNull::Yes) };

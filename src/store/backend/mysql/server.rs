@@ -85,7 +85,7 @@ fn missing_privilege(connection: &mut MysqlConnection) -> QueryResult<Option<Str
             format!("UPDATE {name} SET `{value}` = `{value}` WHERE 1 = 0"),
             format!("DELETE FROM {name} WHERE 1 = 0"),
         ] {
-            // Other checks report other errors.
+            // Only privilege errors matter here.
             if let Err(error) = connection.batch_execute(&sql)
                 && error.to_string().contains("command denied")
             {

@@ -1,4 +1,4 @@
-//! The `sql_mode` of hapax's sessions: the server's, made strict, with the default syntax.
+//! Derives hapax's `sql_mode` from the server's, enforcing strict mode and default syntax.
 
 use diesel::connection::SimpleConnection;
 use diesel::prelude::*;
@@ -22,7 +22,7 @@ const REMOVED: &[&str] = &[
     "ALLOW_INVALID_DATES",
     "EMPTY_STRING_IS_NULL",
     "PAD_CHAR_TO_FULL_LENGTH",
-    // Combinations would enable the modes above again. The server also lists their members.
+    // Combination modes would re-enable the modes above. Their other components are kept.
     "ANSI",
     "DB2",
     "MAXDB",
@@ -39,7 +39,7 @@ pub(super) fn disable_oracle_parser(connection: &mut MysqlConnection) -> QueryRe
     connection.batch_execute("SET SESSION sql_mode = REPLACE(@@sql_mode, 'ORACLE', 'ANSI_QUOTES')")
 }
 
-/// Sets the mode of a new connection. Returns the assignment, for each transaction to repeat.
+/// Sets `sql_mode` on a new connection. Returns the SQL assignment for reuse in transactions.
 pub(super) fn configure(connection: &mut MysqlConnection) -> QueryResult<String> {
     let query = diesel::sql_query("SELECT @@session.sql_mode AS sentence");
     let initial: TextRow = on_primary(connection, |connection| query.get_result(connection))?;

@@ -21,8 +21,8 @@ const LANGUAGE: &str = "lc_messages = 'en_US'";
 const RELEASE_LOCKS: &str = "SELECT RELEASE_ALL_LOCKS()";
 
 impl TransactionOps for MysqlConnection {
-    /// Returns the end of the SET statement in [`Self::begin`]: this connection's `sql_mode`, then
-    /// the release of `GET_LOCK` locks if the server supports it (MySQL 5.7.5, MariaDB 10.5.2).
+    /// Returns SQL for [`Self::begin`] that restores `sql_mode`. From MySQL 5.7.5 and MariaDB
+    /// 10.5.2, the SQL also releases `GET_LOCK` locks.
     fn init_session(&mut self, _: &str) -> QueryResult<String> {
         self.batch_execute(&format!("SET SESSION {LANGUAGE}"))?;
         let mode = sql_mode::configure(self)?;
@@ -89,7 +89,7 @@ impl TransactionOps for MysqlConnection {
         AnsiTransactionManager::begin_transaction_sql(self, &sql)
     }
 
-    /// Detected at commit instead. Prematurely committed claims are marked as in doubt.
+    /// On MySQL, `commit` detects an ended transaction. Claims committed early are in doubt.
     fn has_ended(&mut self) -> bool {
         false
     }
@@ -101,7 +101,7 @@ impl TransactionOps for MysqlConnection {
         }
         push_event_times(&mut sql, &context.dated);
         if let Some(condition) = &context.condition {
-            // A subquery that finds two rows is an error.
+            // Force an error with a two-row subquery if the condition fails.
             _ = write!(
                 sql,
                 "SELECT (SELECT 1 UNION ALL SELECT 2 FROM DUAL WHERE NOT EXISTS ({condition})); "
@@ -117,7 +117,7 @@ impl TransactionOps for MysqlConnection {
             }
             _ => error,
         })?;
-        // diesel did not see this COMMIT.
+        // Reset diesel's transaction state, because the raw COMMIT bypassed it.
         *<AnsiTransactionManager as TransactionManager<Self>>::transaction_manager_status_mut(
             self,
         ) = Default::default();

@@ -31,7 +31,7 @@ const UNICODE_CHARSETS: [&str; 5] = ["utf8mb4", "utf16", "utf16le", "utf32", "gb
 #[derive(Default)]
 pub struct Types {
     catalog: Catalog,
-    /// The columns that values are converted for.
+    /// The columns to check for type changes.
     watched: BTreeMap<Table, BTreeSet<String>>,
 }
 
@@ -85,9 +85,9 @@ impl Types {
         Ok(target)
     }
 
-    /// The statement with each concatenated parameter converted to its column's character set.
-    /// MySQL 8 cannot prepare `CONCAT(column, ?)` for a column in gbk or latin1 otherwise. Values
-    /// are checked against the character set, so the conversion loses nothing.
+    /// Converts each concatenated parameter to its column's character set, or MySQL 8 cannot
+    /// prepare `CONCAT(column, ?)` for gbk or latin1. Values are validated first, so nothing is
+    /// lost.
     pub fn with_column_charsets(
         &mut self,
         connection: &mut MysqlConnection,
@@ -107,10 +107,9 @@ impl Types {
         Statement::parse(&sql, Dialect::Mysql).ok()
     }
 
-    /// A query that returns 1 while the watched columns keep their kind of type. Reading
-    /// `information_schema` would cost as much as a dozen events. An aggregate over no rows is
-    /// free, and its NULL has the column's type: 1 / 3 has different digits for each kind of
-    /// number, and the length distinguishes DATE from DATETIME.
+    /// Builds a query that returns 1 while the watched column types are unchanged.
+    /// `information_schema` is slow, so the query probes the type of an empty aggregate. The digits
+    /// of 1 / 3 identify a numeric type, and the length tells DATE from DATETIME.
     pub fn unchanged(&self, connection: &mut MysqlConnection) -> String {
         let mut conditions = Vec::new();
         for (table, columns) in &self.watched {
@@ -124,7 +123,7 @@ impl Types {
             let path = table.backquoted();
             let probe =
                 format!("SELECT CONCAT_WS(' ', {kinds}) AS sentence FROM {path} WHERE FALSE");
-            // This fails for a user who may only insert.
+            // The probe fails without the SELECT privilege.
             if let Ok(now) = diesel::sql_query(&probe).get_result::<TextRow>(connection) {
                 conditions.push(format!("({probe}) = {}", quoted(&now.text)));
             }
@@ -211,7 +210,7 @@ fn repertoire(connection: &mut MysqlConnection, name: &str) -> QueryResult<Arc<R
     if let Some(repertoire) = known().get(name) {
         return Ok(repertoire.clone());
     }
-    // No partial character set goes beyond the Basic Multilingual Plane.
+    // Character sets that lack full Unicode stay within the Basic Multilingual Plane.
     let sent: String = ('\u{80}'..='\u{ffff}').collect();
     let sql =
         format!("SELECT CONVERT(CONVERT(_utf8mb4'{sent}' USING {name}) USING utf8mb4) AS sentence");

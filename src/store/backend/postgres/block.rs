@@ -15,7 +15,7 @@ use crate::store::types::{ColumnType, ParameterTarget};
 const WRONG_ROWS: &str = "HPX01";
 pub const EVENTS_FAILED: &str = "HPX02";
 
-/// The array that the block reads.
+/// Encodes the events as the block's input array.
 pub fn input(steps: &[Step], events: &[&[StepValues<'_>]]) -> String {
     let (mut text, mut position) = (format!("{{{}", events.len()), events.len() + 2);
     let counts = steps.iter().filter(|step| step.repeats).count();
@@ -35,9 +35,9 @@ pub fn input(steps: &[Step], events: &[&[StepValues<'_>]]) -> String {
     text + "}"
 }
 
-/// The block. A failing event rolls back the events since the previous failure. These run again,
-/// and then the rest, so each event sees what it would see alone. The failures are reported in an
-/// error, because a block cannot return anything.
+/// Builds the block. A failure rolls back all events since the previous failure. The block reruns
+/// them without the failed event, then continues. Failures are raised as an error, because a block
+/// cannot return a value.
 pub fn block(steps: &[Step], targets: &[Vec<ParameterTarget>], guards: &str) -> String {
     let (mut declared, mut statements, mut offset) = (String::new(), String::new(), 0);
     for (step, targets) in steps.iter().zip(targets) {
@@ -117,7 +117,7 @@ fn is_plain(sql_type: &str) -> bool {
     plain.contains(&sql_type)
 }
 
-/// One execution: it reads its values from `offset` on, runs, and checks its row count.
+/// Builds SQL that runs a step once and checks its row count. Its values start at `offset`.
 fn statement(
     step: &Step,
     targets: &[ParameterTarget],
@@ -125,7 +125,7 @@ fn statement(
     declared: &mut String,
 ) -> String {
     let statement = &step.statement;
-    // Equal values share a variable, or an expression in GROUP BY would not match its copy.
+    // Repeated parameters share a variable, so GROUP BY expressions match the SELECT list.
     let numbers = placeholders(statement, |index| {
         (&targets[index].sql_type, targets[index].column_type == ColumnType::JsonDocument)
     });

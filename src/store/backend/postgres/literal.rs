@@ -4,7 +4,7 @@ use std::fmt::Write;
 
 use crate::store::types::{TIME_FORMAT, Value};
 
-/// An expression with this value and type. Without a type it is text.
+/// A SQL literal of type `sql_type`, which defaults to text.
 pub fn literal(value: &Value<'_>, sql_type: &str) -> String {
     let mut element = String::new();
     push_element(&mut element, value);

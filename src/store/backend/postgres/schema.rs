@@ -11,7 +11,6 @@ use crate::store::backend::traits::{Column, SchemaOps};
 
 const MIGRATIONS: EmbeddedMigrations = embed_migrations!("migrations/postgres");
 
-/// How long to wait for another instance's migrations.
 const MIGRATION_LOCK_TIMEOUT: Duration = Duration::from_secs(3_600);
 const LOCK_POLL_INTERVAL: Duration = Duration::from_millis(200);
 

@@ -91,7 +91,6 @@ impl ScriptOps for PgConnection {
 }
 
 diesel::define_sql_function! {
-    /// Sets a setting for this transaction.
     fn set_config(name: Text, value: Text, is_local: Bool) -> Text;
 }
 

@@ -28,7 +28,7 @@ pub fn unescape(stored: String) -> String {
     }
 }
 
-/// Takes no round trip for ASCII, and one on a UTF8 database.
+/// ASCII text needs no query. Other text needs one query on a UTF8 database.
 pub(super) fn make_storable(
     connection: &mut PgConnection,
     texts: Vec<&mut String>,
@@ -59,7 +59,7 @@ fn stores_unicode(connection: &mut PgConnection) -> QueryResult<bool> {
     Ok(diesel::sql_query(sql).get_result::<BoolRow>(connection)?.yes)
 }
 
-/// Only the server knows its conversion tables. The savepoint keeps the transaction usable.
+/// Asks the server whether it can encode `text`. A savepoint isolates any error.
 fn survives_conversion(connection: &mut PgConnection, text: &str) -> QueryResult<bool> {
     let echo = diesel::sql_query("SELECT $1 AS sentence").bind::<Text, _>(text);
     match connection.transaction(|connection| echo.get_result::<TextRow>(connection)) {

@@ -53,7 +53,7 @@ impl TransactionOps for PgConnection {
         Ok(name)
     }
 
-    /// Fails on a standby, whatever the role's own default is.
+    /// Fails on a standby. READ WRITE overrides a role's read-only default.
     fn verify(&mut self, _: &str) -> QueryResult<()> {
         self.batch_execute("BEGIN READ WRITE; COMMIT")
     }
@@ -100,8 +100,7 @@ impl TransactionOps for PgConnection {
         query.get_result::<BoolRow>(self).is_ok_and(|row| row.yes)
     }
 
-    /// In an aborted transaction, COMMIT rolls back but reports success. The query before it fails
-    /// instead, which exposes that case.
+    /// Runs a query first to detect an aborted transaction, where COMMIT would silently roll back.
     fn commit(&mut self, _: &str, context: &TxContext) -> QueryResult<()> {
         let changed = context
             .condition

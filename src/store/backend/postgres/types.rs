@@ -1,4 +1,4 @@
-//! Parameter types on PostgreSQL: those that the server infers, corrected with the column types.
+//! Infers parameter types on PostgreSQL, then refines them using the column types.
 
 use diesel::connection::SimpleConnection;
 use diesel::prelude::*;
@@ -33,13 +33,13 @@ struct ParameterTypes {
     base_types: Vec<String>,
 }
 
-/// A type for each occurrence of a parameter, and PL/pgSQL that fails once they are outdated.
+/// A statement's parameter types, and a PL/pgSQL check that fails if they change.
 struct Inferred {
     types: Vec<String>,
     guard: String,
 }
 
-/// The targets of a statement, and the guard that protects them against ALTER TABLE.
+/// Returns a statement's parameter types, and SQL that detects later type changes.
 pub fn targets(
     connection: &mut PgConnection,
     statement: &Statement,
@@ -72,8 +72,8 @@ pub fn targets(
     Ok((targets, guard))
 }
 
-/// Occurrences of a name share a placeholder, so that each helps to type the others. Times are also
-/// typed separately, because one field may go into both a `date` and a `timestamptz`.
+/// Repeated parameters share a placeholder, which helps type inference. Times are also inferred
+/// separately, because one field may go into both a `date` and a `timestamptz`.
 fn infer(connection: &mut PgConnection, statement: &Statement) -> QueryResult<Inferred> {
     let mut shared = match infer_with(connection, statement, |_| false) {
         Err(error) if is_invalid_statement(&error) => {
@@ -121,7 +121,7 @@ IF hapax_types <> {} THEN {TYPE_CHANGED}; END IF;\n",
     })
 }
 
-/// Numbers the occurrences from 0. Those with the same name and `key` get the same number.
+/// Assigns placeholder numbers from 0. Parameters with equal name and `key` share a number.
 pub fn placeholders<K: PartialEq>(statement: &Statement, key: impl Fn(usize) -> K) -> Vec<usize> {
     let mut seen = Vec::new();
     let number = |(index, name)| {
@@ -201,7 +201,7 @@ fn better_type(
     (better != inferred).then_some(better)
 }
 
-/// Adds what the type of a parameter does not show: the limits of its column.
+/// Adds the column's limits to a parameter's type.
 fn with_limits(
     mut target: ParameterTarget,
     used: &Use,
@@ -239,7 +239,7 @@ fn base_name(column: &CatalogColumn) -> &str {
     if column.sql_type.ends_with("[]") { "array" } else { name }
 }
 
-/// The query for a table's columns. The analysis does not say whether the name was quoted.
+/// The query for a table's columns. The name may have been quoted or unquoted.
 fn columns_of(table: &Table) -> String {
     let parts = table.schema.iter().chain([&table.name]);
     let path: Vec<_> = parts.map(|name| format!("\"{}\"", name.replace('"', "\"\""))).collect();

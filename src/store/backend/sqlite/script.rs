@@ -54,7 +54,7 @@ impl ScriptOps for SqliteConnection {
                     self.batch_execute("RELEASE hapax_events")?;
                 }
                 Some(failure) => {
-                    // This fails if the error rolled back the whole transaction.
+                    // ROLLBACK TO fails if the error ended the whole transaction.
                     self.batch_execute("ROLLBACK TO hapax_events; RELEASE hapax_events")?;
                     until = failure.event;
                     failures.push(failure);

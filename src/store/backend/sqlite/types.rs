@@ -1,5 +1,4 @@
-//! Column types on SQLite, which stores any value in any column: the declared type shows the
-//! intent.
+//! Declared column types on SQLite, which does not enforce them.
 
 use diesel::prelude::*;
 use diesel::sql_types::Text;
