@@ -35,8 +35,7 @@ pub struct Principal {
     pub role: Role,
     /// The name entered at login.
     pub name: Option<String>,
-    /// The token that forms must include. Only cookie sessions have one, because another site
-    /// cannot make a browser send a bearer token.
+    /// The CSRF token for forms. `None` for bearer clients: browsers never add a bearer token.
     pub csrf_token: Option<String>,
 }
 
@@ -119,7 +118,7 @@ impl Authenticator {
             !secret.is_empty() && constant_time_eq(token, secret)
         };
         let mut throttle = lock(&self.throttle);
-        // Accepting a correct token from a blocked address would let it guess without limit.
+        // Reject even a correct token, or a blocked address could keep guessing.
         if throttle.is_blocked(peer) {
             return Err(AuthError::Throttled);
         }

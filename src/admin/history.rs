@@ -22,7 +22,7 @@ pub struct History(VecDeque<Sample>);
 pub enum Trend {
     /// There are too few samples.
     Unknown,
-    /// No poll succeeded in the last minute.
+    /// No poll of the queue succeeded in the last minute.
     Unpolled,
     /// The queue was empty within the last minute, or its messages are recent.
     KeepsUp,

@@ -1,5 +1,3 @@
-//! Handlers for `/livez`, `/readyz`, `/status` and `/metrics`.
-
 use std::collections::BTreeMap;
 
 use actix_web::http::header::WWW_AUTHENTICATE;

@@ -27,7 +27,6 @@ pub struct RuntimeHandles {
 }
 
 impl RuntimeHandles {
-    /// Runs `query`, which receives a connection and the consumer name.
     pub(super) async fn read<T: Send + 'static>(
         &self,
         query: impl FnOnce(&mut DbConnection, &str) -> diesel::QueryResult<T> + Send + 'static,
@@ -117,7 +116,7 @@ pub(super) struct AppState {
     pub info: ServiceInfo,
     pub auth: Authenticator,
     pub service: StateHandle,
-    /// Paths that accept a POST. A login never redirects to one of them.
+    /// Paths that accept a POST, and so cannot be the redirect target of a login.
     pub form_paths: Vec<&'static str>,
     /// Indexed like `info.queues`.
     histories: Mutex<Vec<History>>,

@@ -9,7 +9,7 @@ use tokio::time::Instant;
 const WINDOW: Duration = Duration::from_secs(1);
 /// Invalid tokens allowed per address within the window.
 pub const MAX_FAILURES: usize = 10;
-/// At this size the oldest entry is dropped, so a full list never blocks another address.
+/// The most failures remembered. Beyond this limit, the oldest failure is dropped.
 const CAPACITY: usize = 4096;
 
 /// Recent authentication failures, oldest first.

@@ -17,8 +17,7 @@ pub struct ListingArgs {
 }
 
 impl ListingArgs {
-    /// Prints the rows from `read(limit)`. Returns `false` for an empty table (never for JSON), so
-    /// that the caller can print a message instead.
+    /// Prints the rows from `read(limit)`. Returns `false` if there are none, unless printing JSON.
     pub fn print<T, const N: usize>(
         &self,
         read: impl FnOnce(i64) -> Result<Vec<T>>,

@@ -23,7 +23,7 @@ use crate::store::{
     unsupported_time_zone,
 };
 
-/// Problems fail the check. Notes point out likely mistakes and do not.
+/// Only problems fail the check. Notes point out likely mistakes.
 struct Findings {
     problems: Vec<Problem>,
     notes: Vec<Problem>,
@@ -31,7 +31,7 @@ struct Findings {
 
 pub fn check(service: &Service, file: &Path) -> Result {
     let config = load_config(file)?;
-    println!("{}: the configuration is valid", file.display());
+    println!("{}: the file parses", file.display());
     let mut findings = Findings { problems: Vec::new(), notes: config.warnings() };
     let store = config.store();
     if check_database(&config, &store, &mut findings) && check_time_zone(&store, &mut findings) {
@@ -89,7 +89,7 @@ fn check_database(config: &Config, store: &Store, findings: &mut Findings) -> bo
             return false;
         }
         Ok(Err(error)) => add(format!("cannot inspect hapax's tables: {error}")),
-        Ok(Ok(TablesState::UpToDate)) => println!("{url}: connected; up to date"),
+        Ok(Ok(TablesState::UpToDate)) => println!("{url}: connected; hapax's schema is up to date"),
         Ok(Ok(TablesState::Newer(version))) => add(newer_tables_message(version)),
         Ok(Ok(TablesState::Old)) => println!(
             "{url}: connected; migrations are pending. `hapax run` applies them, or run `hapax \
@@ -99,7 +99,7 @@ fn check_database(config: &Config, store: &Store, findings: &mut Findings) -> bo
     true
 }
 
-/// Whether the server can use the configured zone. No transaction can begin otherwise.
+/// Whether the server accepts `database.time_zone`. If not, no transaction can begin.
 fn check_time_zone(store: &Store, findings: &mut Findings) -> bool {
     let key = "database.time_zone";
     if let Err((error, _)) = store.try_connection() {
@@ -125,7 +125,7 @@ fn check_appliers(service: &Service, config: &Config, store: &Store, findings: &
         let key = |key: &str| format!("applier[{index}].{key}");
         let errors = applier.check(store);
         if errors.is_empty() {
-            // There is no payload schema to validate against, so let the user spot typos.
+            // Payloads have no schema, so print the field names for the user to check.
             let fields = leaf_pointers(&applier.example(), "").join(", ");
             let fields = if fields.is_empty() { "(no named fields)" } else { &fields };
             println!("applier {}: reads payload fields: {fields}", applier.event_type());
@@ -173,7 +173,7 @@ fn held_event(
     let filter = HeldFilter { event_type: Some(event_type.to_owned()), ..HeldFilter::default() };
     let messages = store.read_here(|tx| list_held(tx, &config.consumer, &filter, 10)).ok()?;
     let ops = service.ops(config, store.clone()).ok()?;
-    // A conflict is a fault of the event and says nothing about the statements.
+    // Skip conflicts: they come from a reused event id, not from faulty SQL.
     let message = messages.iter().find(|held| held.reason != HoldReason::Conflict.as_str())?;
     Some((message.id, ops.event(message).ok()?))
 }
@@ -182,7 +182,7 @@ fn check_stored_state(service: &Service, config: &Config, store: &Store, finding
     let is_migrated = matches!(store.run_alone(tables_state), Ok(Ok(TablesState::UpToDate)));
     let Ok(registry) = service.registry(config) else { return };
     let types = registry.event_types();
-    // The appliers may be registered by another program.
+    // `types` can be empty if another program registers the appliers.
     if !is_migrated || types.is_empty() {
         return;
     }

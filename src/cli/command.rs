@@ -13,7 +13,6 @@ use super::{
 };
 use crate::service::Service;
 
-/// How long to wait for the final error message to be written to standard error.
 const ERROR_WRITE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Applies events from a TDMQ for CMQ queue to a SQL database exactly once.
@@ -138,7 +137,7 @@ pub fn main(service: Service) -> ExitCode {
     });
     match written.recv_timeout(ERROR_WRITE_TIMEOUT) {
         Ok(()) => ExitCode::from(code),
-        // The log reader has stalled, and a normal exit could block on it too.
+        // Nothing is reading stderr, so a normal exit could block as well.
         Err(_) => std::process::exit(code.into()),
     }
 }

@@ -1,5 +1,3 @@
-//! Context shared by the subcommands: configuration file, credentials and operator name.
-
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 

@@ -46,7 +46,6 @@ impl Database {
         })
     }
 
-    /// Runs `work` in a write transaction, passing it the consumer name.
     pub fn write<T>(
         &self,
         mut work: impl FnMut(&mut DbConnection, &str) -> QueryResult<T>,

@@ -25,7 +25,7 @@ const QUEUE: &str = "orders";
 /// `(id, type, points)`
 type SampleEvent = (&'static str, &'static str, i64);
 const AWARD: SampleEvent = ("evt-1", "points.awarded", 10);
-/// Each step's heading, event, and number of observations up to the message's deletion.
+/// Each step's heading, its event, and how many observations to wait for.
 const STEPS: [(&str, SampleEvent, usize); 5] = [
     ("An event awards 10 points. Its first attempt fails before the commit.", AWARD, 3),
     ("The same event is delivered again.", AWARD, 2),
@@ -41,7 +41,6 @@ struct PointsAwarded {
     points: i64,
 }
 
-/// Adds points to a balance. Its first attempt fails after the update and before the commit.
 fn award(
     tx: &mut Tx,
     event: &Event<'_, PointsAwarded>,

@@ -1,5 +1,3 @@
-//! `hapax dev`: runs the configured service against emulated queues.
-
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::path::Path;
@@ -22,7 +20,6 @@ use crate::support::http::loopback;
 use crate::support::signals::stop_requested;
 use crate::telemetry::Observation;
 
-/// The sample applier and its table, created when no configuration file exists.
 const APPLIER: &str = r#"[[applier]]                             # the SQL to run for one event type
 event_type = "points.awarded"
 sql = "UPDATE account SET balance = balance + :points WHERE id = :account_id"
@@ -69,7 +66,7 @@ async fn serve(service: Service, config: Config, flag: &str) -> Result {
     let mut hangup = signal(SignalKind::hangup())?;
     tokio::select! {
         _ = stop_requested() => {}
-        // Either the terminal closed or the user expects a reload, which only `run` supports.
+        // SIGHUP means a closed terminal or a reload request. Only `run` can reload.
         _ = hangup.recv() => println!("`hapax dev` cannot reload its configuration; restart it"),
     }
     println!("stopping; waiting for long polls to finish");

@@ -62,7 +62,7 @@ pub fn open(path: &Path) -> Result<impl Iterator<Item = Result<Sample, String>>>
     }))
 }
 
-/// Reads all messages of a file. There is at least one.
+/// Reads all messages of a file. Fails if the file has none.
 pub fn read_all(path: &Path) -> Result<Vec<Sample>> {
     let (mut samples, mut bytes) = (Vec::new(), 0);
     for sample in open(path)? {
@@ -79,7 +79,7 @@ pub fn read_all(path: &Path) -> Result<Vec<Sample>> {
 
 pub fn is_inline(argument: &str) -> bool {
     let text = argument.trim_start_matches('\u{feff}').trim_start();
-    // The last two are how a JSON object and gzip start in Base64.
+    // In Base64, a JSON object starts with `eyJ` and gzip data with `H4sI`.
     let has_prefix = ["{", "[", "<", "eyJ", "H4sI"].iter().any(|start| text.starts_with(start));
     (has_prefix || text.contains('=')) && !Path::new(argument).exists()
 }
@@ -164,7 +164,7 @@ pub fn decode(samples: &[Sample], envelope: &Envelope) -> Result<Decoded, String
     Ok(decoded)
 }
 
-/// Applies before and after decoding, since compressed and split messages grow.
+/// Call before and after decoding, because decompression and splitting increase the totals.
 pub fn check_limits(origin: &str, count: usize, bytes: usize) -> Result<(), String> {
     if count > MAX_EVENTS || bytes > MAX_TOTAL_BYTES {
         let mib = MAX_TOTAL_BYTES >> 20;

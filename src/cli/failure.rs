@@ -12,7 +12,6 @@ pub const EXIT_BROKEN_PIPE: i32 = 141;
 
 pub type Result<T = (), E = Failure> = std::result::Result<T, E>;
 
-/// A failed subcommand's error message and exit code.
 pub struct Failure {
     pub text: String,
     pub code: u8,

@@ -57,7 +57,7 @@ impl Logging {
     }
 }
 
-/// Keeps a human-readable record on one line. Escaping the whole line would remove its colours.
+/// Escapes log fields to keep each record on one line. Leaves the line's colour codes intact.
 struct EscapedFields;
 
 impl<'w> FormatFields<'w> for EscapedFields {
@@ -72,7 +72,7 @@ impl<'w> FormatFields<'w> for EscapedFields {
     }
 }
 
-/// Escapes the controls that JSON allows in strings. Each write is one complete record.
+/// Escapes control characters that JSON leaves raw. Each write is one complete record.
 struct EscapedJson(NonBlocking);
 
 impl Write for EscapedJson {

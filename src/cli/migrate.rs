@@ -15,7 +15,7 @@ pub fn migrate(service: &Service, file: &Path) -> Result {
         .map_err(|error| format!("{url}: the migrations failed: {error}"))?;
     let user_migrations = service.migrate(&store).map_err(|error| format!("{url}: {error}"))?;
     if status.applied.is_empty() && user_migrations.is_empty() && status.carried == 0 {
-        println!("{url} is up to date");
+        println!("{url}: the schema is up to date");
     }
     let applied = status.applied.iter().chain(&user_migrations);
     applied.for_each(|name| println!("{url}: applied {name}"));

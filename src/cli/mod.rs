@@ -1,6 +1,6 @@
 //! The command line, with one module per subcommand.
 
-// First, so that its macros apply to the modules below.
+// Declared first, so that the other modules can use its macros.
 #[macro_use]
 mod output;
 

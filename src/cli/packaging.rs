@@ -1,5 +1,3 @@
-//! Generates shell completions and man pages for packages.
-
 use std::path::Path;
 
 use clap::Command;

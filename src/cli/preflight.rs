@@ -9,8 +9,7 @@ use crate::config::{Config, Queue};
 
 const QUEUE_CHECK_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Checks that `listen` can be bound. The port of `current`, the running service's address, may be
-/// in use, because that service releases it first.
+/// Checks that `listen` can be bound. The running service's own port (`current`) counts as free.
 pub fn check_listen_address(listen: SocketAddr, current: Option<SocketAddr>) -> Result<(), String> {
     let is_own_port = current.is_some_and(|current| current.port() == listen.port());
     match TcpListener::bind(listen) {
@@ -25,9 +24,8 @@ pub async fn probe_queue(queue: &Queue, credentials: &CredentialProvider) -> Res
     client.query_queue_route(queue.name_at_endpoint()).await.map(drop)
 }
 
-/// Fails if a queue returns a permanent error (bad credentials, missing permission, unknown name)
-/// that it does not also return for the `current` configuration. Blocks; a timeout counts as a
-/// pass.
+/// Fails if `config` causes a permanent queue error, such as bad credentials, and `current` does
+/// not. Blocks the thread. A timeout counts as success.
 pub fn check_queues(config: &Config, current: &Config) -> Result<(), String> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let read = async |config: &Config| {

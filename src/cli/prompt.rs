@@ -35,7 +35,6 @@ pub fn ask(given: Option<String>, question: &str, default: &str) -> Result<Strin
     Ok(if reply.is_empty() { default.to_owned() } else { reply })
 }
 
-/// Reads the reply to a prompt from standard input. Returns `None` at the end of input.
 fn read_reply() -> io::Result<Option<String>> {
     const MAX_REPLY_BYTES: usize = 64 << 10;
     let mut reply = String::new();

@@ -61,8 +61,8 @@ impl Reloader {
         self.rejection = None;
     }
 
-    /// Records a fallback to the previous `config`. Its secrets are older than the files, so the
-    /// files count as changed and the reload is retried after [`FALLBACK_BACKOFF`].
+    /// Records a fallback to the previous `config`. Secret files that differ from `config` trigger
+    /// another reload after [`FALLBACK_BACKOFF`].
     pub fn record_fallback(&mut self, config: &Config) {
         let newer = std::mem::take(&mut self.files);
         self.watch(config);
@@ -99,7 +99,6 @@ impl Reloader {
         }
     }
 
-    /// Schedules a retry, and logs the reason unless it is the same as last time.
     fn reject(&mut self, reason: String) {
         if self.rejection.as_ref().is_none_or(|rejection| rejection.reason != reason) {
             tracing::error!(reason, "reload failed; keeping the current configuration");
@@ -165,11 +164,11 @@ fn load_and_validate(service: &Service, file: &Path, current: &Config) -> Result
         check_listen_address(listen, admin_address(current))
             .map_err(|reason| format!("admin.listen: {reason}"))?;
     }
-    // Otherwise the working service would stop while its replacement waits for the database.
+    // Connect first, so that a reload cannot switch to an unreachable database.
     let store = config.store_with(1);
     store
         .try_connection()
-        .map_err(|(reason, _)| format!("database.url: no connection: {reason}"))?;
+        .map_err(|(reason, _)| format!("database.url: cannot connect: {reason}"))?;
     let types = registry.event_types();
     check_retention(&store, &config.consumer, &types, &config.retention, RetentionMode::DryRun)
         .map_err(|error| error.to_string())?;

@@ -97,7 +97,7 @@ impl Systemd {
         }
     }
 
-    /// Feeds the watchdog as long as the Router responds. A restart fixes no other health issue.
+    /// Feeds the watchdog while the Router responds. Only a stuck Router needs a restart.
     async fn heartbeat(&mut self, running: &RunningService) {
         let Some(heartbeat) = &mut self.0 else { return std::future::pending().await };
         heartbeat.tick().await;

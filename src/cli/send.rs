@@ -53,7 +53,6 @@ pub fn send(config: &Path, args: SendArgs) -> Result {
     actix::System::new().block_on(async move {
         let sender = sender(config, &args).await?;
         let SendArgs { mut bodies, file, delay, .. } = args;
-        // `-` means standard input.
         bodies.retain(|body| body != "-");
         let sent = if bodies.is_empty() {
             send_all(&sender, messages(file.as_deref().unwrap_or(Path::new("-")))?, delay).await?
@@ -108,7 +107,7 @@ fn messages(file: &Path) -> Result<impl Iterator<Item = Result<Sample, String>>>
             eprintln!("reading messages from the terminal, one per line; end with Ctrl-D");
         }
     } else if file.is_file() && !file.starts_with("/dev") {
-        // Sending cannot be undone, so check a file that can be read twice before starting.
+        // Sending cannot be undone, so validate the whole file first.
         if let Some(error) = event_file::open(file)?.find_map(Result::err) {
             return Err(Failure::runtime(format!("{error}; nothing was sent")));
         }
@@ -138,7 +137,7 @@ async fn send_all(
                 .suspend(|| eprintln!("warning: {origin}: {warning}; sending it unchanged"));
         } else if !has_seen_array && body.trim_ascii_start().starts_with(b"[") {
             has_seen_array = true;
-            let note = "an array is one message; envelope.split reads its elements";
+            let note = "an array is sent as one message; envelope.split can split it";
             sender.progress.suspend(|| eprintln!("note: {origin}: {note}"));
         }
         read += body.len() as u64 + 1;

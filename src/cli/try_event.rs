@@ -1,5 +1,3 @@
-//! `hapax try`: dry-runs events in a transaction that is rolled back.
-
 use std::collections::HashMap;
 use std::convert::Infallible;
 use std::path::Path;
@@ -27,7 +25,6 @@ use crate::store::{
 };
 use crate::support::sync::lock;
 
-/// Maximum number of rows printed per statement.
 const ROWS_SHOWN: usize = 5;
 
 #[derive(Args)]
@@ -143,7 +140,7 @@ fn check_statements(config: &Config, store: &Store, applier: &Arc<DeclaredApplie
     Err(Failure::runtime(errors.iter().map(describe).collect::<Vec<_>>().join("\n")))
 }
 
-/// The outcome if the event id is already claimed. `None` if not, or if hapax's tables are missing.
+/// Describes the outcome for an already claimed event id. `None` if no claim is found.
 fn outcome_if_claimed(
     config: &Config,
     store: &Store,

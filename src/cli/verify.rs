@@ -14,7 +14,7 @@ use crate::store::{
     list_held_brief,
 };
 
-/// Rows are stamped by the clocks of several machines.
+/// Tolerance for future timestamps, because the writers' clocks may differ.
 const MAX_CLOCK_SKEW: chrono::TimeDelta = chrono::TimeDelta::minutes(5);
 const PAGE_ROWS: i64 = 500;
 const SAMPLE_CLAIMS: usize = 1_000;
@@ -48,7 +48,7 @@ fn check_claims(
 ) -> QueryResult<[Finding; 3]> {
     let numbers = event_types(tx, consumer)?.into_iter();
     let numbers = numbers.map(|name| event_type_number(consumer, &name).to_string());
-    // SQL has no empty list.
+    // Append NULL, because `IN ()` is not portable SQL.
     let types = numbers.chain(["NULL".to_owned()]).collect::<Vec<_>>().join(", ");
     let limit = tx.backend().now()? + MAX_CLOCK_SKEW;
     let time = limit.format("'%F %T'").to_string();
@@ -78,7 +78,7 @@ fn check_held(tx: &mut DbConnection, consumer: &str) -> QueryResult<[Finding; 3]
         filter.after_id = Some(last.id);
         for held in page {
             let reason = HoldReason::named(&held.reason);
-            // Older releases left unknown types to an operator.
+            // Older releases did not schedule retries for unknown event types.
             let is_retried =
                 reason.is_some_and(|it| !it.is_for_a_person() && it != HoldReason::UnknownType);
             unscheduled += i64::from(is_retried && held.next_try.is_none());

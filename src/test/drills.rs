@@ -45,7 +45,7 @@ impl AnyApplier for Faulty {
         match &self.1 {
             _ if !failures.is_empty() => Ok(failures),
             Fault::Error => Err(Error::retry("rolled back by the drill")),
-            // Unlike `panic!` it prints nothing.
+            // Unlike `panic!`, `resume_unwind` prints nothing.
             Fault::Panic => resume_unwind(Box::new("panicked for the drill")),
             Fault::None(is_ok) => {
                 is_ok.store(true, Ordering::Relaxed);

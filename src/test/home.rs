@@ -1,5 +1,3 @@
-//! The entry points of the test kit.
-
 use super::drills::Drills;
 use super::world::{CONSUMER, World};
 use crate::config::Config;

@@ -7,7 +7,6 @@ use diesel::prelude::*;
 use crate::store::{Column, DbConnection, Store, TextRow, TransactionError};
 
 const SEPARATOR: char = '\u{1f}';
-/// Maximum number of differing rows shown per table.
 const ROWS_SHOWN: usize = 10;
 /// diesel's migration history, excluded because it contains timestamps.
 const HISTORY: &str = "__diesel_schema_migrations";
@@ -21,7 +20,6 @@ pub struct UserTables {
     initial_ids: HashMap<String, HashSet<String>>,
 }
 
-/// The rows of the tables, each value as text.
 #[derive(Clone, Default)]
 pub struct Snapshot(BTreeMap<String, Table>);
 

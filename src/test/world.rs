@@ -1,5 +1,3 @@
-//! A temporary database to which tests deliver events.
-
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -29,7 +27,7 @@ pub(super) const CONSUMER: &str = "test";
 pub struct World {
     appliers: BTreeMap<String, Arc<dyn AnyApplier>>,
     envelope: Envelope,
-    /// The number of messages delivered, for their ids.
+    /// Counts deliveries, to generate message ids.
     delivered: AtomicUsize,
     scratch: Scratch,
     home: Store,
@@ -183,7 +181,6 @@ impl World {
             .map_err(|error| format!("the tables cannot be read: {error}"))
     }
 
-    /// A snapshot of the application's tables and the emitted messages.
     pub(super) fn snapshot(&self) -> Result<Snapshot, String> {
         let read_error = |error| format!("the tables cannot be read: {error}");
         let mut snapshot = self.tables()?;
@@ -212,7 +209,7 @@ impl Drop for World {
     }
 }
 
-/// The envelope of the first queue, or the native one.
+/// The first queue's envelope, or the native envelope if there is no queue.
 pub(super) fn envelope(config: &Config, registry: &Registry) -> Envelope {
     config.queues_for(registry).into_iter().next().map(|queue| queue.envelope).unwrap_or_default()
 }

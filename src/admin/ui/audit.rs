@@ -72,7 +72,6 @@ fn render(ctx: &PageContext, entries: &[AuditEntry]) -> Markup {
     }
 }
 
-/// Renders the object of an action, as a link if it has a page.
 fn subject(t: &Texts, entry: &AuditEntry) -> Markup {
     if entry.action == AuditAction::Reapplied.as_str() {
         return event_link(&entry.subject);

@@ -1,5 +1,3 @@
-//! Charts and meters, drawn on the server.
-
 use maud::{Markup, html};
 
 use crate::admin::history::MINUTES;

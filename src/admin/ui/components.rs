@@ -1,5 +1,3 @@
-//! Links, labels and form controls shared by several pages.
-
 use chrono::{NaiveDateTime, TimeDelta};
 use maud::{Markup, html};
 
@@ -33,7 +31,6 @@ pub fn reason_texts(t: &Texts, reason: &str) -> (&'static str, &'static str) {
     }
 }
 
-/// Renders a hold reason in parentheses. Renders nothing for outbox messages, which have none.
 pub fn reason_suffix(t: &Texts, reason: &str) -> Markup {
     html! {
         @if HoldReason::named(reason).is_some() {
@@ -151,7 +148,7 @@ pub fn note_field(t: &Texts, is_required: bool) -> Markup {
     }
 }
 
-/// Enter activates a form's first button. A disabled one prevents an accidental bulk action.
+/// A disabled first button, so that pressing Enter cannot trigger a bulk action.
 pub fn block_implicit_submit() -> Markup {
     html! { button disabled hidden {} }
 }

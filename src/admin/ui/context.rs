@@ -19,7 +19,7 @@ use crate::store::TransactionError;
 
 /// The body limit for operators. It fits the largest CMQ payload after form encoding.
 const MAX_OPERATOR_BODY: usize = 4 << 20;
-/// The body limit for all other clients, which can only log in and out.
+/// The body limit for non-operators, who can only log in and out.
 const MAX_LOGIN_BODY: usize = 16 << 10;
 const BODY_TIMEOUT: Duration = Duration::from_secs(15);
 
@@ -69,7 +69,7 @@ impl PageContext {
         let body = if principal.as_ref().is_ok_and(|principal| principal.role == Role::Operator) {
             read_body(payload, MAX_OPERATOR_BODY).await?
         } else {
-            // Ignore the error: the request to log in that follows is more useful than a 413.
+            // Ignore an oversized body, so that the client gets a login prompt, not a 413.
             read_body(payload, MAX_LOGIN_BODY).await.unwrap_or_default()
         };
         let header =
@@ -146,7 +146,6 @@ impl PageContext {
         duration(self.texts, seconds)
     }
 
-    /// Renders a relative time, with the exact time as a tooltip.
     pub fn relative_time(&self, at: NaiveDateTime) -> Markup {
         let seconds = (self.now - at).num_seconds();
         let text = if at > self.now { self.texts.from_now } else { self.texts.ago };

@@ -2,7 +2,6 @@ use chrono::NaiveDateTime;
 
 use super::texts::{Texts, fill};
 
-/// Formats a duration in a single unit.
 pub fn duration(t: &Texts, seconds: u64) -> String {
     let (text, number) = match seconds {
         ..120 => (t.seconds, seconds),
@@ -31,7 +30,6 @@ pub fn number(number: i64) -> String {
     text
 }
 
-/// Shows one decimal place for rates below 10.
 pub fn rate(rate: f64) -> String {
     match rate {
         0.0 => "0".to_owned(),

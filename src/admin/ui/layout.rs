@@ -1,5 +1,3 @@
-//! The document head and the navigation bar.
-
 use maud::{DOCTYPE, Markup, html};
 
 use super::assets::{ICON, SCRIPT, STYLE};

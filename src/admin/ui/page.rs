@@ -51,7 +51,6 @@ impl<T: Serialize> Page<T> {
         Self { status: StatusCode::OK, section, title, is_live: false, html, json: None }
     }
 
-    /// Makes the browser refresh the page periodically.
     pub fn live(self) -> Self {
         Self { is_live: true, ..self }
     }

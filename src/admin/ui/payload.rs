@@ -60,7 +60,6 @@ fn child_marks<'a>(marks: &[&'a str], token: &str) -> Vec<&'a str> {
     marks.iter().filter_map(below).collect()
 }
 
-/// Returns `None` if `text` is too long or is not valid JSON.
 fn parse_lines(text: &str, marks: &[&str]) -> Option<Vec<Line>> {
     if text.len() > MAX_SHOWN_BYTES {
         return None;

@@ -74,7 +74,7 @@ texts! {
         discard the message.",
         "请根据错误信息修复目标或 emit 语句，然后重试或丢弃该消息。";
     issue_unsent: "Messages to {} cannot be sent.", "发往 {} 的消息无法发送。";
-    issue_unsent_advice: "They are retried automatically. Other work is not affected.",
+    issue_unsent_advice: "Sending is retried automatically. Other work is not affected.",
         "系统会自动重试，其他工作不受影响。";
     issue_target: "Dead letters for target {}: {}.", "目标 {} 有 {} 条死信需人工处理。";
     issue_target_advice: "The target rejected these messages or was unavailable for too long.",
@@ -140,7 +140,7 @@ texts! {
         "其消息会从队列重新投递。如果反复出现，请保留原因和日志以便排查。";
     issue_starting: "The service is starting.", "服务正在启动。";
     issue_paused: "{} was paused by {} ({} ago).", "{} 已被 {} 暂停（{}前）。";
-    issue_paused_advice: "Its messages wait until you resume it.", "恢复之前，相关消息会一直等待。";
+    issue_paused_advice: "Messages wait until you resume processing.", "恢复之前，相关消息会一直等待。";
     issue_unpolled_advice: "Messages expire after {} even while the queue is paused. Resume it \
         before then.",
         "即使在暂停期间，消息超过 {}仍会被过期删除，请及时恢复。";
@@ -158,7 +158,7 @@ texts! {
         "连续失败触发了熔断。系统会定期重试一个事件，成功后继续应用其余事件。";
     issue_dead_letters: "Held messages that need operator action: {}.",
         "有 {} 条暂存消息需人工处理。";
-    issue_dead_letters_advice: "Automatic retries will not resolve them.",
+    issue_dead_letters_advice: "Automatic retries will not resolve these messages.",
         "自动重试无法解决这些消息的问题。";
     reason: "Reason: ", "原因：";
     see_causes: "View causes", "查看原因";

@@ -75,7 +75,6 @@ pub fn drill(service: &Service, file: &Path, is_default_file: bool, args: &Drill
     })
 }
 
-/// Runs the `hapax::test` drills with the user's appliers and events.
 fn drill_user_events(
     service: &Service,
     config: &Config,
@@ -94,7 +93,7 @@ fn drill_user_events(
         return Err(Failure::runtime(conflict));
     }
     skipped.iter().for_each(|note| println!("note: {note}"));
-    // The drills deliver copies themselves, and expect each first delivery to be applied.
+    // Remove repeated messages, because the drills add their own duplicates.
     messages.dedup();
     let bodies: Vec<_> = messages.into_iter().map(|index| &samples[index].body).collect();
     let notes =
@@ -111,7 +110,7 @@ async fn run_all(harness: &Harness, drills: &[(i64, &Drill)], as_json: bool) -> 
         if !drill.needs_sessions || harness.has_sessions() {
             failed += usize::from(!run(harness, *number, drill, as_json).await);
         } else if !as_json {
-            println!("skip  {}: this database has no sessions", drill.name);
+            println!("skip  {}: this database has no sessions to terminate", drill.name);
         }
     }
     failed

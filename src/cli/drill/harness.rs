@@ -157,7 +157,7 @@ impl Fixture<'_> {
         Ok(())
     }
 
-    /// Starts a worker; `arguments` arm its fail point.
+    /// Starts a worker. `args` select the fault to inject.
     pub fn worker(&self, args: &[&str]) -> Result<Worker> {
         let file = self.write_config()?;
         let program = std::env::current_exe()?;
@@ -230,7 +230,6 @@ impl Fixture<'_> {
         Ok(State { balance: row.balance, claims: row.claims, held, queued, forwarded })
     }
 
-    /// Whether a held message awaits an automatic retry, or the outbox is not empty.
     fn has_pending_work(&self) -> Result<bool> {
         let (held, unsent) = self.harness.store.read_here(|tx| {
             let held = list_held(tx, &self.queue, &HeldFilter::default(), 100)?;

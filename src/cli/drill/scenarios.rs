@@ -25,7 +25,6 @@ pub struct Drill {
 
 macro_rules! drills {
     ($($name:literal, $description:literal, $run:ident $(, $needs_sessions:literal)?;)*) => {
-        /// All drills, in execution order.
         pub const DRILLS: &[Drill] =
             &[$(Drill {
                 name: $name,

@@ -1,5 +1,3 @@
-//! `hapax held causes`, `list` and `export`
-
 use chrono::Utc;
 use clap::Args;
 

@@ -1,5 +1,3 @@
-//! `hapax held`: operator commands for held messages.
-
 mod command;
 mod discard;
 mod list;

@@ -82,7 +82,7 @@ pub fn retry(service: &Service, db: &Database, args: &RetryArgs) -> Result {
             println!("{}: no longer held; another copy of its event was settled", listed.id);
             return Ok(());
         };
-        // --not-applied vouches only for the state that the operator saw before this command.
+        // Keep the listed time, so that --not-applied does not cover a newer failure.
         let message = HeldMessage { last_held_at: listed.last_held_at.min(now), ..found };
         if args.all && is_paused(&message) {
             println!("{}: skipped because its type is paused; retry it by id", message.id);
@@ -150,7 +150,7 @@ fn retry_one(
                 `hapax inspect`";
             (false, text.to_owned())
         }
-        RetryOutcome::Duplicate => (true, "applied before; no longer held".to_owned()),
+        RetryOutcome::Duplicate => (true, "event applied before; no longer held".to_owned()),
         RetryOutcome::Held(reason, detail) => {
             (false, format!("still held ({}): {}", reason.as_str(), printable(&detail)))
         }

@@ -76,7 +76,7 @@ pub fn for_each_matching(
 
 /// Loads all messages up front, so that an unknown id fails before anything changes.
 pub fn load_by_ids(db: &Database, ids: &[i64]) -> Result<Vec<HeldMessage>> {
-    // A repeated id would be reported as already settled.
+    // Drop repeated ids, or the repeat would be reported as already settled.
     let mut seen = HashSet::new();
     ids.iter().filter(|id| seen.insert(**id)).map(|id| db.held_message(*id)).collect()
 }

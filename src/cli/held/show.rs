@@ -1,5 +1,3 @@
-//! `hapax held show`: compares a held message with the applied event.
-
 use super::list::describe_next_attempt;
 use crate::cli::args::ShowArgs;
 use crate::cli::database::Database;

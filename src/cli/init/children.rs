@@ -16,7 +16,7 @@ pub fn singular(name: &str) -> &str {
     name.strip_suffix('s').unwrap_or(name)
 }
 
-/// The existing table that best fits the elements of `array`, with the fields it has columns for.
+/// Returns the best existing table for the elements of `array`, and the fields that match.
 pub fn matching_table(
     columns: &[Column],
     array: &str,
@@ -52,7 +52,7 @@ pub struct Parent<'a> {
 }
 
 impl Parent<'_> {
-    /// The identifiers that every sample has, named as in a child table.
+    /// The parent's keys that occur in every sample, renamed for use in a child table.
     fn keys(&self) -> impl Iterator<Item = Binding> {
         self.bindings.iter().filter(|binding| !binding.is_optional && binding.scalar.is_key()).map(
             |binding| {
@@ -65,8 +65,8 @@ impl Parent<'_> {
         )
     }
 
-    /// The link columns for a new child table: the event id, and the key that is named after the
-    /// parent table or else all keys. A key alone may repeat in later events.
+    /// The columns that link a new child table to its parent. Uses the key named after the parent
+    /// table, or else all keys. Adds the event id, because keys may repeat across events.
     pub fn proposed_links(&self) -> Vec<Binding> {
         let table = normalize(self.table);
         let is_own = |key: &Binding| entity(&key.column).is_some_and(|name| table.contains(&name));

@@ -95,7 +95,6 @@ pub fn init(file: &Path, args: InitArgs) -> Result {
     Ok(())
 }
 
-/// Returns the arguments that name the samples, and the samples.
 fn read_samples(given: Vec<String>) -> Result<(Vec<String>, Vec<Sample>)> {
     if !given.is_empty() {
         let samples = given.iter().map(|argument| read_argument(argument));
@@ -128,7 +127,7 @@ fn time_zone(config: &Config, is_reachable: bool, settings: &mut Settings) -> Op
     }
     let zone = is_reachable.then(|| server_time_zone(&config.store())).flatten();
     match zone {
-        // Writing UTC would silence the warning that `check` gives once it reaches the server.
+        // Leave the zone unset, so that `check` can still warn about the server's zone.
         None => settings.warn(
             "the server's time zone is unknown, so UTC applies. Set database.time_zone, or pass \
              --time-zone.",
@@ -145,7 +144,7 @@ fn time_zone(config: &Config, is_reachable: bool, settings: &mut Settings) -> Op
 fn decode(samples: &[Sample], settings: &mut Settings) -> Result<Vec<DecodedEvent>, String> {
     let decode_with = |settings: &Settings| event_file::decode(samples, &settings.envelope()?);
     let decoded = decode_with(settings).or_else(|reason| {
-        // A sample with an empty id part is rightly held, but still shows the payload's fields.
+        // Accept empty id parts here: such a sample still shows the payload's fields.
         let mut lenient = settings.clone();
         lenient.remove("empty_id_parts");
         settings.warn(format!("a sample would be held: {reason}"));
@@ -160,7 +159,7 @@ fn decode(samples: &[Sample], settings: &mut Settings) -> Result<Vec<DecodedEven
 fn render(template: &Template, settings: &Settings, drafts: &[Draft]) -> Result<String> {
     let appliers: String = drafts.iter().map(Draft::applier).collect();
     let keys = settings.to_toml();
-    // Loading the file would replace this by an environment variable or a file's content.
+    // The configuration loader would expand `${` as a variable or file reference.
     if keys.contains("${") || appliers.contains("${") {
         return Err(Failure::usage(
             "a type or field name contains `${`; remove it from the samples",

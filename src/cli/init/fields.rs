@@ -12,7 +12,7 @@ const HEADERS: [&str; 7] = ["header", "headers", "head", "meta", "metadata", "ev
 /// Fields that a producer sets again for each delivery attempt.
 const PER_DELIVERY: &str = "sign signature sig nonce noncestr notifytime sentat sendtime senttime \
     pushtime deliveredat deliverytime retry retries retrycount retrytimes attempt attempts traceid";
-/// Words that mark a run of digits as a time.
+/// A number counts as a time only if its field name has one of these words.
 const TIME_WORDS: &str = "time at ts es timestamp date datetime gmt created updated expires";
 
 pub fn is_in(names: &str, name: &str) -> bool {
@@ -53,7 +53,7 @@ pub fn is_key(name: &str) -> bool {
 }
 
 pub struct Field<'a> {
-    /// As written in the envelope: it starts with `../` outside a split element.
+    /// The pointer in envelope syntax. A `../` prefix refers to the enclosing message.
     pub pointer: String,
     /// The key as the producer spells it.
     key: &'a str,
@@ -139,7 +139,6 @@ impl<'a> Record<'a> {
         pointers.iter().map(|pointer| self.get(pointer)?.text()).collect()
     }
 
-    /// The fields that differ from those of `other`, or that only one of the two has.
     pub fn differences<'r>(&'r self, other: &'r Self) -> impl Iterator<Item = &'r Field<'a>> {
         let changed = self.fields.iter().filter(|field| {
             other.get(&field.pointer).is_none_or(|other| other.value.node != field.value.node)

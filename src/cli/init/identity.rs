@@ -16,13 +16,13 @@ pub const EVENT_IDS: &str =
     "eventid eventuuid notifyid notificationid idempotencykey dedupid messageid msgid";
 pub const TYPES: &str = "eventtype eventname type event detailtype msgtype messagetype action op \
     operation kind biztype cmd topic tag";
-/// Unique per operation, but an operation may cause several events. A refund also carries the id
-/// of its payment, so it comes first.
+/// Names of operation ids, which several events may share. Refund ids come first, because a refund
+/// also carries a payment id.
 pub const OPERATION_IDS: &str = "refundid refundno transactionid tradeno taskid jobid activityid \
     paymentid serialno requestid outtradeno orderno orderid ordersn";
 /// Fields that together give a position in a log.
 const POSITIONS: [&str; 3] = ["file pos row", "topic partition offset", "txid lsn"];
-/// Times that producers commonly take from the clock when they send.
+/// Field names that often hold the send time instead of the event time.
 const SEND_TIMES: &str = "ts tsms timestamp";
 const MAX_CANDIDATES: usize = 15;
 
@@ -33,7 +33,7 @@ pub fn changed_table<'a>(records: &[&'a Record<'a>]) -> Option<&'a Field<'a>> {
     named(&siblings, "table tablename").filter(|_| named(&texts, "eventtype").is_none())
 }
 
-/// Sets `event_type`, and returns its pointers: none for a fixed type.
+/// Sets `event_type`. Returns the type fields' pointers, or none if the type is fixed.
 pub fn choose_type(
     records: &[&Record<'_>],
     choices: &Choices,
@@ -127,8 +127,8 @@ impl Id {
         fields
     }
 
-    /// Whether a retry explains a change of this field. With a guessed id, a new time may just as
-    /// well mean a new event.
+    /// Whether `field` may change when the producer retries. If the id is a guess, a changed time
+    /// could also mean a new event.
     pub fn is_retry_field(&self, field: &Field<'_>) -> bool {
         if self.risk.is_some() {
             return field.is_per_delivery() && !field.is_time();
@@ -136,7 +136,7 @@ impl Id {
         field.is_per_delivery() || is_in(SEND_TIMES, &field.name)
     }
 
-    /// Whether different events among the samples share this id. A copy may come in another batch.
+    /// Whether two different sample events get the same id. Ignores fields of the enclosing batch.
     pub fn merges(&self, records: &[&Record<'_>]) -> bool {
         self.varying(records).iter().any(|field| !field.is_outer() && !self.is_retry_field(field))
     }
@@ -176,12 +176,12 @@ pub fn guess_id(
     if let Some(position) = position(&headers) {
         return Some(position);
     }
-    let generic = "it may identify a user, a row or a batch rather than an event";
+    let generic = "the field may identify a user, a row or a batch rather than an event";
     let operation = "one order, task or request may cause several events";
     let guesses = [
         (named(&headers, "uuid guid"), generic),
         (named(&headers, "id"), generic),
-        (named(&fields, EVENT_IDS), "it may refer to another message"),
+        (named(&fields, EVENT_IDS), "the field may hold the id of a different message"),
         (named(&fields, OPERATION_IDS), operation),
     ];
     let guesses = guesses.into_iter().filter_map(|(field, risk)| {
@@ -201,20 +201,19 @@ fn log_position(fields: &[&Field<'_>]) -> Option<Id> {
     })
 }
 
-/// A row's key alone would merge all changes of the row.
+/// Guesses an id for a row change. The row's key is not enough: all its changes share that key.
 fn guess_change_id(
     fields: &[&Field<'_>],
     type_pointers: &[String],
     time: Option<&str>,
 ) -> Option<Id> {
-    // The deepest `id` is the row's; one above it numbers the batch.
+    // The deepest `id` field identifies the row. An outer `id` identifies the batch.
     let row = fields.iter().rfind(|field| field.name == "id")?;
     let pointers = [type_pointers, &[row.pointer.clone(), time?.to_owned()]].concat();
     let risk = Some("two changes of one row with the same timestamp get the same id");
     Some(Id { risk, ..Id::of(pointers) })
 }
 
-/// The error for samples without a usable id: the candidates and the flags that choose one.
 pub fn no_id_error(records: &[&Record<'_>], event_type: &str, time: Option<&str>) -> String {
     let mut fields = common(records, |field| field.text().or(field.value.as_str()).is_some());
     fields.sort_by_key(|field| (!field.is_key(), !field.is_time()));

@@ -9,11 +9,10 @@ use crate::cli::event_file::{Sample, check_limits};
 use crate::event::json::{self, Json, Node};
 use crate::event::{Envelope, child_pointer};
 
-/// Maximum nesting depth of JSON embedded in strings.
 const MAX_DECODE_LEVELS: usize = 3;
 /// Bounds the work, since each candidate for `decode` is tried on all samples.
 const MAX_DECODE_CANDIDATES: usize = 16;
-/// Arrays that usually hold events. `items` is absent: those usually belong to one order.
+/// Names of arrays that usually hold events. `items` is omitted: it usually holds order lines.
 const BATCHES: &str = "records events eventset eventlist messages notifications batch";
 
 /// Sets `format`, `charset` and `decode`, and returns each sample as JSON text.
@@ -57,7 +56,7 @@ fn choose_format(
         (Some(format), _) => vec![format.as_str()],
         (None, Some('{' | '[')) => vec!["json"],
         (None, Some('<')) => vec!["xml"],
-        // A form, or any of the three in Base64.
+        // The body is a form, or Base64-encoded JSON, XML or form data.
         (None, _) => vec!["json", "xml", "form"],
     };
     let charsets = choices.charset.as_deref().map_or(vec![None, Some("gbk")], |c| vec![Some(c)]);

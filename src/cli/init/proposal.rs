@@ -129,7 +129,7 @@ fn by_type<'a>(
             return Err(format!("--id: no sample has the type {event_type:?}"));
         }
     }
-    // A missing time is legal in an event, so decoding the samples would not reveal a typo.
+    // Check --time here. Decoding accepts a missing time, so it would not reveal a typo.
     match choices.time.as_deref().map(pointer) {
         Some(time) if records.iter().all(|record| record.get(&time).is_none()) => {
             Err(format!("--time: no sample has the field {time}"))
@@ -147,7 +147,7 @@ fn guess_time(records: &[&Record<'_>], varying: &[&Field<'_>]) -> Option<String>
     });
     let is_other = |name: &str| ["expir", "birth", "due", "valid"].iter().any(|s| name.contains(s));
     times.retain(|time| !is_other(&time.name) && varying.iter().all(|f| f.pointer != time.pointer));
-    // The time of a batch changes when an element is sent again in another one.
+    // Prefer the element's own time, because a resent element may get a new batch time.
     if times.iter().any(|time| !time.is_outer()) {
         times.retain(|time| !time.is_outer());
     }
@@ -165,7 +165,7 @@ fn guess_payload(records: &[&Record<'_>], id: &Id) -> String {
         return "/payload".into();
     }
     let objects: Vec<_> = objects.into_iter().filter(|field| field.depth == 1).collect();
-    // Each type may have an object of its own, which then holds the id too.
+    // The payload may be a per-type object that also contains the id.
     let around_id = || {
         let id = records[0].get(id.pointers.first()?).filter(|field| !field.is_header())?;
         objects.iter().copied().find(|object| object.pointer == id.parent() && objects.len() == 1)
@@ -215,13 +215,13 @@ fn set_ids(
     }
     if groups.iter().any(|group| group.id.has_message_id) {
         settings.warn(
-            "the message id covers redelivery by the queue. An event that the producer sends \
+            "the message id detects only queue redeliveries. An event that the producer sends \
              twice is applied twice.",
         );
     }
 }
 
-/// A business key in the id usually names the entity that the statement has to change.
+/// Copies business keys from the id into the payload, because statements usually need them.
 fn set_include(groups: &[Group<'_>], records: &[&Record<'_>], settings: &mut Settings) {
     let mut include = toml::Table::new();
     for field in common(records, |field| field.is_key() && field.text().is_some()) {

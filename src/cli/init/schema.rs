@@ -35,7 +35,7 @@ impl Binding {
     }
 }
 
-/// An SQL name that resembles `wanted`. Adds it to `taken`, which holds names in lowercase.
+/// Derives an unused SQL name from `wanted`, and adds it to `taken` in lowercase.
 pub fn unused_name(wanted: &str, taken: &mut HashSet<String>) -> String {
     let mut base: String =
         wanted.chars().map(|c| if c.is_alphanumeric() { c } else { '_' }).collect();
@@ -107,8 +107,8 @@ pub fn shared_words(text: &str, table: &str) -> usize {
     words.filter(|word| table.to_lowercase().contains(&word.to_lowercase())).count()
 }
 
-/// A table that is named like the event type and has several of the columns, or else one that has
-/// all of them.
+/// Prefers a table named like the event type with several matching columns. Falls back to a table
+/// with a column for every field.
 pub fn matching_table(
     columns: &[Column],
     bindings: &[Binding],

@@ -64,11 +64,11 @@ pub fn key(name: &str) -> String {
     if !name.is_empty() && name.chars().all(|c| c.is_ascii_alphanumeric() || "_-".contains(c)) {
         return name.to_owned();
     }
-    // Unlike a TOML string, a JSON string never spans lines, which a key must not.
+    // Quote as JSON: TOML quoting may produce a multi-line string, which is not a valid key.
     serde_json::Value::from(name).to_string()
 }
 
-/// The keys of `[queue.envelope]` in the order they were chosen, and what to verify about them.
+/// The chosen `[queue.envelope]` keys, in order, and warnings for the user.
 #[derive(Clone, Default)]
 pub struct Settings {
     keys: Vec<(String, Value)>,

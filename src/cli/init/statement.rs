@@ -70,7 +70,7 @@ impl Draft {
             .iter()
             .map(|(path, array)| bind_elements(path, array, &mut aliases))
             .collect();
-        // Children come first: they also have the parent's key, and could be taken for the parent.
+        // Match child tables first: they contain the parent's key and could pass for the parent.
         let mut matches: Vec<Option<(String, Vec<Binding>)>> = Vec::new();
         for (path, fields) in values.arrays.keys().zip(&fields) {
             let found = children::matching_table(
@@ -92,7 +92,7 @@ impl Draft {
         let source = Parent { table: &parent.name, bindings: &parent.bindings };
         for ((array, fields), found) in arrays.iter().zip(&fields).zip(&matches) {
             let index = vec![Binding::item_index()];
-            // The rows of two arrays could not be told apart in one table.
+            // Skip a table that matches two arrays, because their rows would be mixed.
             let found =
                 found.clone().filter(|(name, _)| names.iter().filter(|n| *n == name).count() == 1);
             let known = found.and_then(|(name, found)| {
@@ -151,7 +151,7 @@ struct Insert {
 }
 
 impl Insert {
-    /// Inserts into an existing table, with those of `extra` that it has a column for.
+    /// Drafts an INSERT into an existing table. Includes each `extra` value that has a column.
     fn known(
         name: String,
         mut bindings: Vec<Binding>,
@@ -191,7 +191,7 @@ impl Insert {
     }
 }
 
-/// The lines of `[applier.parameters]`. All arrays share `item`, so a line must fit each use.
+/// The lines of `[applier.parameters]`. A line for `item` applies to every array.
 fn specs(bindings: &[Binding]) -> Vec<String> {
     let spec = |binding: &Binding| {
         let uses = || bindings.iter().filter(|item| item.parameter == binding.parameter);
@@ -212,8 +212,7 @@ fn specs(bindings: &[Binding]) -> Vec<String> {
     bindings.iter().filter(|item| seen.insert(&item.parameter)).filter_map(spec).collect()
 }
 
-/// Gives the scalars and the arrays distinct columns and parameters. Without scalars, the event id
-/// is stored.
+/// Assigns unique column and parameter names. Binds the event id if the payload has no scalars.
 fn bind(values: &Values, samples: usize) -> (Vec<Binding>, Vec<Binding>) {
     let arrays = values.arrays.iter().map(|(path, array)| Scalar {
         path: path.clone(),

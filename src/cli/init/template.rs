@@ -12,7 +12,6 @@ pub fn toml_string(text: &str) -> String {
     toml::Value::from(text).to_string()
 }
 
-/// Placeholders for signing requests to the emulator.
 const CREDENTIALS: &str = "
 [credentials]
 secret_id = \"emulator\"

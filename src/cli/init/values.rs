@@ -9,7 +9,7 @@ use crate::event::{DecodedEvent, child_pointer};
 const MIN_DECIMAL_SCALE: usize = 6;
 /// Leaves 20 of a column's 38 digits for the integer part.
 const MAX_DECIMAL_SCALE: usize = 18;
-/// Larger numeric keys are taken for ids, which iterating over the values would lose.
+/// An object with a larger numeric key is treated as a map of ids, not as a list.
 const MAX_LIST_KEY: u64 = 99;
 
 #[derive(Clone, Copy, PartialEq)]
@@ -26,7 +26,7 @@ pub enum ValueType {
 }
 
 impl ValueType {
-    /// A type that holds the values of both.
+    /// A type that fits the values of both `self` and `other`.
     fn widen(self, other: Self) -> Self {
         match (self, other) {
             _ if self == other => self,
@@ -50,7 +50,7 @@ pub struct Scalar {
     /// The number of samples in which the field has a value.
     pub count: usize,
     pub empty: usize,
-    /// Whether a number in a sample has more digits than a double is sure to keep.
+    /// Whether a sample number may lose precision as a double.
     pub exceeds_double: bool,
 }
 
@@ -59,7 +59,7 @@ impl Scalar {
         self.path.last().is_some_and(|name| is_key(name))
     }
 
-    /// `""` stands for a missing number or time, and is text otherwise.
+    /// Treats `""` as missing in a number or time field, and as text elsewhere.
     fn resolve_empty(&mut self) {
         use ValueType::{Decimal, Integer, Text, Time};
         if self.empty > 0 && !matches!(self.value_type, Some(Integer | Decimal { .. } | Time)) {
@@ -151,7 +151,7 @@ impl Values {
             {
                 return self.collect_array(entries.iter().map(|(_, value)| value), path, ignored);
             }
-            // Other numeric keys are data, and differ in the next event.
+            // These numeric keys vary between events, so they cannot become columns.
             (Node::Object(entries), _)
                 if entries.iter().any(|(key, _)| key.parse::<u64>().is_ok())
                     && !path.is_empty() =>

@@ -12,7 +12,7 @@ use crate::admin::ui::layout::Section;
 use crate::admin::ui::page::{Page, PageResult};
 use crate::store::Operator;
 
-/// A slower action continues in the background after the response is sent.
+/// After this time the response is sent, and the action continues in the background.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(15);
 
 pub async fn submit(ctx: &PageContext, parse: Parser) -> PageResult<Vec<Outcome>> {

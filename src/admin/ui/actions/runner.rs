@@ -53,8 +53,8 @@ pub struct Runner<'a> {
 impl Runner<'_> {
     /// Blocks the calling thread.
     pub fn run(&self, command: Command) -> Vec<Outcome> {
-        // A missing message fails a correction or a discard, because its event may have been
-        // applied against the operator's intent.
+        // If the message is gone, report failure: its event may have been applied although the
+        // operator wanted it corrected or discarded.
         let gone = || Outcome::failed(self.t.result_gone_meanwhile.to_owned());
         match command {
             Command::Pause(subject) => vec![self.pause(&subject)],

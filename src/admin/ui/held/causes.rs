@@ -1,5 +1,3 @@
-//! The list of causes, and the messages held for one cause.
-
 use maud::{Markup, html};
 use schemars::JsonSchema;
 use serde::Serialize;

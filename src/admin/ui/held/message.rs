@@ -1,5 +1,3 @@
-//! One held message, compared with the applied version of its event.
-
 use maud::{Markup, html};
 
 use crate::admin::ui::components::{

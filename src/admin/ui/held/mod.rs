@@ -1,5 +1,3 @@
-//! Pages for held messages.
-
 mod causes;
 mod export;
 mod message;

@@ -1,5 +1,3 @@
-//! Derives the issues listed at the top of the overview.
-
 use chrono::NaiveDateTime;
 use maud::{Markup, html};
 
@@ -10,7 +8,7 @@ use crate::admin::ui::format::number;
 use crate::admin::ui::texts::{Texts, fill};
 use crate::store::PauseSubject;
 
-/// Failures are reported only after this time, because many events merely arrive out of order.
+/// Newer failures are not reported, because out-of-order events often succeed on retry.
 const FAILURE_GRACE_SECONDS: i64 = 60;
 
 pub struct Issue {

@@ -186,7 +186,6 @@ impl QueueState {
 }
 
 impl TargetState {
-    /// The last send error, if messages are still waiting.
     pub fn error(&self) -> Option<&str> {
         self.send_error.as_deref().filter(|_| self.waiting > 0)
     }

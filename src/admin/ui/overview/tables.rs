@@ -1,5 +1,3 @@
-//! The tables of event types and targets, with their pause buttons.
-
 use maud::{Markup, html};
 
 use super::snapshot::{Snapshot, TargetState, TypeState};
@@ -103,7 +101,6 @@ impl Snapshot {
         }
     }
 
-    /// Shows who paused the subject, if anyone, and the button to pause or resume it.
     pub fn pause_control(&self, ctx: &PageContext, subject: &PauseSubject) -> Markup {
         let (t, pause) = (ctx.texts, self.pause(subject));
         let (path, text) =
