@@ -42,7 +42,8 @@ pub trait Applier<C: Connection = Tx>: Send + Sync + 'static {
             let applied = match applied {
                 // The error itself (a full disk, for example) may have ended the transaction.
                 Err(Error { cause: Cause::Database(_), .. }) => applied,
-                // The remaining events would be autocommitted, and applied again on retry.
+                // The applier ended the transaction. Stop, or later events would autocommit and be
+                // applied twice.
                 _ if tx.has_ended() => Err(NotCommitted::EndedByApplier.into_error().into()),
                 _ => applied,
             };

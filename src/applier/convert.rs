@@ -18,12 +18,11 @@ const DECIMAL: Remedy = Remedy::Declare("type = \"decimal\"");
 
 type Converted<'a> = Result<Value<'a>, Rejection>;
 
-/// The settings for converting one parameter.
 pub struct Conversion<'p> {
     pub parameter: &'p Parameter,
     pub storage: Storage,
     pub zones: Zones,
-    /// Whether a fraction may be bound where no column shows that it will be kept.
+    /// Whether a fractional number is allowed when the target column is unknown.
     pub allows_fraction: bool,
 }
 
@@ -40,7 +39,7 @@ impl Conversion<'_> {
             ColumnType::Integer(_) | ColumnType::Number(_) | ColumnType::DoubleDecimal => {
                 self.number(value, target)
             }
-            // NULLIF(:value, 0) must still see a number.
+            // Keep numbers numeric, so that a test like NULLIF(:value, 0) works.
             ColumnType::Text { .. } if target.is_conditional && is_number(&value) => Ok(value),
             ColumnType::Text { max_chars, repertoire } => {
                 text(value, target, *max_chars, repertoire.as_deref())
@@ -69,7 +68,7 @@ impl Conversion<'_> {
             }
             ColumnType::Unknown if matches!(value, Value::Decimal(_)) && !self.allows_fraction => {
                 let expected =
-                    "a 64-bit integer, because its column is not known and might round it";
+                    "a 64-bit integer, because the unknown target column might round the value";
                 Err(Rejection::new("has a fraction or is too large", expected, DECIMAL))
             }
             ColumnType::Unknown | ColumnType::Other => Ok(value),
@@ -98,7 +97,7 @@ impl Conversion<'_> {
         self.time(value, TimeType::Instant, &instant)
     }
 
-    /// For a value that producers send in place of null.
+    /// Handles a stand-in for null, such as an empty string.
     fn absent<'a>(&self, problem: &str, target: &ParameterTarget) -> Converted<'a> {
         if self.parameter.is_optional() {
             Ok(Value::Null)
@@ -136,7 +135,7 @@ impl Conversion<'_> {
             }
             _ => return wrong_type(&value, target),
         };
-        // The statement compares the string that was sent: to MySQL, the number 0 equals ''.
+        // Keep a compared string as text, because MySQL treats the number 0 as equal to ''.
         let keeps_text =
             target.is_conditional && (!target.is_operand || number == Value::Integer(0));
         Ok(if keeps_text { value } else { number })
@@ -156,7 +155,7 @@ impl Conversion<'_> {
                 let remedy = if target.is_operand { Remedy::Round } else { Remedy::ChangeColumn };
                 return reject("has a fraction", target, remedy);
             }
-            // Also for YEAR, whose range otherwise starts at 1901.
+            // Zero fits every integer type, even YEAR (1901 to 2155).
             (_, Value::Integer(0)) => true,
             (ColumnType::Integer(Some(range)), Value::Integer(number)) => {
                 range.contains(&(*number).into())
@@ -178,7 +177,6 @@ impl Conversion<'_> {
         if fits { Ok(number) } else { reject("is out of range", target, Remedy::WidenColumn) }
     }
 
-    /// Text is stored as its UTF-8 bytes.
     fn bytes<'a>(&self, value: Value<'a>) -> Value<'a> {
         // On SQLite, text never equals a blob, so new values would not match existing rows.
         let is_sqlite = self.storage.dialect == Dialect::Sqlite;
@@ -317,7 +315,7 @@ fn text<'a>(
     Ok(value)
 }
 
-/// MySQL takes a number that is not a member for the index of one.
+/// Checks an ENUM value, because MySQL would read an unlisted number as an index.
 fn enum_member<'a>(value: Value<'a>, target: &ParameterTarget) -> Converted<'a> {
     let members = target.sql_type.to_lowercase();
     // The catalog shows these characters in another form, so the server has to check them.
@@ -337,7 +335,7 @@ fn enum_member<'a>(value: Value<'a>, target: &ParameterTarget) -> Converted<'a> 
     if is_member(&text) || members.starts_with("set") && text.split_terminator(',').all(is_member) {
         return Ok(Value::Text(text));
     }
-    reject("is not a member", target, Remedy::WidenColumn)
+    reject("is not in the enum", target, Remedy::WidenColumn)
 }
 
 fn is_number(value: &Value<'_>) -> bool {
@@ -359,7 +357,7 @@ fn wrong_type<'a>(value: &Value<'_>, target: &ParameterTarget) -> Converted<'a> 
         Value::Null => "is null",
         Value::Boolean(_) => "is a boolean",
         Value::Integer(_) | Value::Decimal(_) => "is a number",
-        Value::Text(_) => "is a string in another format",
+        Value::Text(_) => "is a string in the wrong format",
         Value::Json(text) if text.starts_with('{') => "is an object",
         Value::Json(text) if !text.starts_with('[') => "is declared as JSON",
         Value::Json(_) | Value::Array(_) => "is an array",
@@ -382,6 +380,6 @@ fn reject<'a>(problem: &str, target: &ParameterTarget, remedy: Remedy) -> Conver
         ColumnType::Time(_) => "a time",
         ColumnType::Array(_) => "an array",
     };
-    let separator = if target.sql_type.is_empty() { "" } else { " for type " };
+    let separator = if target.sql_type.is_empty() { "" } else { " to match the SQL type " };
     Err(Rejection::new(problem, format!("{kind}{separator}{}", target.sql_type), remedy))
 }

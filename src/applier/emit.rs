@@ -50,13 +50,11 @@ enum Body {
     Payload,
     /// JSON text with placeholders.
     Template(Vec<Piece>),
-    /// One row is one message.
     Query(Box<Query>),
 }
 
 enum Piece {
     Text(String),
-    /// A parameter and its name.
     Value(String, Parameter),
 }
 
@@ -67,7 +65,7 @@ struct Query {
 }
 
 impl Emit {
-    /// An error is the key below `emit[N]` and the reason.
+    /// On failure, returns the invalid key within `emit[N]` and the reason.
     pub fn new(
         spec: EmitSpec,
         parameters: &BTreeMap<String, ParameterSpec>,
@@ -119,7 +117,7 @@ impl Emit {
         Some(&query.declared.step.statement)
     }
 
-    /// Prepares the query. The result is empty if there is none.
+    /// Returns an empty `Prepared` if this entry has no query.
     pub fn prepare(&self, tx: &mut DbConnection) -> QueryResult<Prepared> {
         let Body::Query(query) = &self.body else { return Ok(Prepared::default()) };
         Ok(Prepared::new(tx, std::slice::from_ref(&query.declared))?.allowing_fractions())
@@ -217,7 +215,6 @@ fn piece(text: &str, parameter: &impl Fn(&str) -> Parameter) -> Piece {
     }
 }
 
-/// Appends a template to `pieces` as JSON text with placeholders.
 fn compile(template: &Template, parameter: &impl Fn(&str) -> Parameter, pieces: &mut Vec<Piece>) {
     let push = |text: &str, pieces: &mut Vec<Piece>| match pieces.last_mut() {
         Some(Piece::Text(last)) => last.push_str(text),

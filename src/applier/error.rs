@@ -1,5 +1,3 @@
-//! The error type of appliers.
-
 use diesel::result::DatabaseErrorKind::SerializationFailure;
 use diesel::result::Error::DatabaseError;
 

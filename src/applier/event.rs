@@ -1,5 +1,3 @@
-//! An applier's view of an event.
-
 use std::ops::Deref;
 
 use chrono::{DateTime, SubsecRound, Utc};
@@ -29,7 +27,7 @@ pub struct Event<'a, P> {
     /// The event's data.
     pub payload: P,
     traceparent: Option<TraceParent>,
-    /// The zone of payload times that have none.
+    /// The default zone for payload times.
     pub(super) time_zone: event::Zone,
     pub(super) emissions: &'a Emissions,
 }

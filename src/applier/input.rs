@@ -10,11 +10,10 @@ use crate::store::Step;
 
 const MAX_ITEMS: usize = 10_000;
 
-/// A statement with the source of each value.
 #[derive(Debug, Clone)]
 pub struct DeclaredStep {
     pub step: Step,
-    /// One for each occurrence of a parameter.
+    /// One input per parameter occurrence.
     pub inputs: Vec<Input>,
     /// The array of `for_each`.
     pub array: Option<Input>,
@@ -37,10 +36,9 @@ pub enum Scope {
     ItemIndex,
 }
 
-/// An element of a `for_each` array.
 pub struct Item<'j, 'a> {
     array: &'j Pointer,
-    /// `None` for an object that stands for an array of one.
+    /// `None` if the payload has a single object instead of an array.
     pub index: Option<i64>,
     pub json: &'j Json<'a>,
 }
@@ -68,7 +66,7 @@ impl Input {
         }
     }
 
-    /// The value's name in messages.
+    /// The value's name in error messages.
     pub fn field(&self, item: Option<&Item<'_, '_>>) -> String {
         match self.scope {
             Scope::Event => self.parameter.to_string(),

@@ -78,7 +78,6 @@ impl Kind {
 /// Parameters that refer to the event's metadata, even if the payload has such a field.
 pub const METADATA_PARAMETERS: [&str; 4] = ["event_id", "event_type", "occurred_at", "message_id"];
 
-/// Where a parameter's value comes from.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Parameter {
     EventId,
@@ -161,13 +160,12 @@ impl std::fmt::Display for Parameter {
     }
 }
 
-/// The error for a required field that is absent or null.
 pub fn missing(path: &str, name: &str, is_null: bool) -> String {
     let null = if is_null { " (it is null)" } else { "" };
     format!("the payload has no {path}{null}; if that is valid, {}", Remedy::OPTIONAL.text(name))
 }
 
-/// A JSON value as its declared type, or as its own if none is declared.
+/// Converts a JSON value to its declared type, or infers the type if none is declared.
 pub fn read<'a>(
     json: &Json<'a>,
     kind: Option<Kind>,
@@ -221,7 +219,6 @@ pub fn read<'a>(
     }
 }
 
-/// The usual spellings of true and false.
 pub fn boolean(value: &Value<'_>) -> Option<bool> {
     match value {
         Value::Boolean(value) => Some(*value),

@@ -20,7 +20,6 @@ const MAX_REPEATED_BYTES: usize = 8 << 20;
 #[derive(Default)]
 pub struct Prepared {
     pub parts: Vec<Part>,
-    /// Each statement with a binding for each of its inputs.
     steps: Vec<(DeclaredStep, Vec<Binding>)>,
 }
 
@@ -34,10 +33,10 @@ pub enum Part {
 
 struct Binding {
     target: ParameterTarget,
-    /// The type that the parameter's other occurrences agree on, if this one has none.
+    /// The fallback type for an untyped occurrence, taken from the parameter's other uses.
     inherited: Option<ParameterTarget>,
     allows_fraction: bool,
-    /// Whether the configuration makes it a time, whatever its target.
+    /// Whether the configuration declares the parameter as a time.
     is_time: bool,
 }
 
@@ -71,7 +70,7 @@ impl Prepared {
         Ok(Self { parts, steps: steps.collect() })
     }
 
-    /// For a query, which stores nothing and so cannot round a value.
+    /// Allows fractional numbers. Safe for queries, which store nothing.
     pub fn allowing_fractions(mut self) -> Self {
         for binding in self.steps.iter_mut().flat_map(|(_, bindings)| bindings) {
             binding.allows_fraction = true;
@@ -126,7 +125,7 @@ impl Prepared {
 }
 
 impl Binding {
-    /// `all` are the targets of every occurrence of the parameter.
+    /// `all` holds the target of each occurrence of the parameter.
     fn new(parameter: &Parameter, target: &ParameterTarget, all: &[&ParameterTarget]) -> Self {
         let any = |test: fn(&ColumnType) -> bool| all.iter().any(|it| test(&it.column_type));
         let is_open =
@@ -137,7 +136,7 @@ impl Binding {
                 (false, true) if is_open => Some(ColumnType::TEXT),
                 _ => None,
             };
-        // Without a time column, a `time_format` can only be meant for the other uses.
+        // If no target is a time column, `time_format` alone marks the parameter as a time.
         let has_time_column = any(|it| matches!(it, ColumnType::Time(_) | ColumnType::Array(_)));
         let has_spare_format = parameter.time_format().is_some() && !has_time_column;
         Self {
@@ -174,7 +173,8 @@ impl Binding {
                 let root = item.filter(|_| *scope == Scope::Item).map_or(payload, |item| item.json);
                 match pointer.find(root) {
                     Some(json) if json.node != Node::Null => read(json, *kind, *optional),
-                    // A scalar element has no fields at all; that is not a missing optional one.
+                    // Reading a field of a scalar element is an error, even if the field is
+                    // optional.
                     None if *scope == Scope::Item
                         && !matches!(root.node, Node::Object(_) | Node::Array(_)) =>
                     {

@@ -101,7 +101,7 @@ where
 pub struct Registry {
     appliers: BTreeMap<String, Arc<dyn AnyApplier>>,
     duplicates: Vec<String>,
-    /// The decoders of the program, by queue name.
+    /// Custom decoders, by queue name.
     pub(crate) decoders: BTreeMap<String, Decoder>,
 }
 
@@ -124,7 +124,6 @@ impl Registry {
         }
     }
 
-    /// Event types that were registered more than once.
     pub fn duplicate_types(&self) -> &[String] {
         &self.duplicates
     }

@@ -6,7 +6,6 @@ use crate::event::{TimeError, TimeFormat, Timestamp, Zone};
 use crate::sql::Dialect;
 use crate::store::{BackendInfo, TIME_FORMAT, TimeType, Value};
 
-/// How a statement uses a time.
 #[derive(Debug, Clone, Copy)]
 pub struct Use {
     pub time_type: TimeType,
@@ -14,7 +13,6 @@ pub struct Use {
     pub is_conditional: bool,
 }
 
-/// How an applier's database stores values.
 #[derive(Debug, Clone, Copy)]
 pub struct Storage {
     /// `database.time_zone`.
@@ -22,7 +20,7 @@ pub struct Storage {
     pub dialect: Dialect,
     /// Whether the database has date and time types. SQLite stores any value as it is given.
     has_time_types: bool,
-    /// Whether it accepts a time with an offset for every time type.
+    /// Whether the database accepts a UTC offset for every time type.
     reads_offsets: bool,
 }
 
@@ -37,8 +35,8 @@ impl Storage {
         Zones { payload, database: self.zone.unwrap_or_default() }
     }
 
-    /// Whether values are converted for their columns. On SQLite that needs a setting: existing
-    /// rows are in the producer's format, and would not compare correctly with converted ones.
+    /// Whether times are converted to the column's format. This is opt-in on SQLite, where
+    /// converted times would not compare correctly with existing rows.
     pub fn converts(self, payload: Zone, format: Option<TimeFormat>) -> bool {
         self.has_time_types || self.zone.is_some() || payload != Zone::UTC || format.is_some()
     }
@@ -52,12 +50,11 @@ impl Storage {
     }
 }
 
-/// The zones between which an event's times are converted.
 #[derive(Debug, Clone, Copy)]
 pub struct Zones {
-    /// The zone of payload times that have none.
+    /// The default zone for payload times.
     pub payload: Zone,
-    /// The zone of columns that have none.
+    /// The zone assumed for columns without a time zone.
     pub database: Zone,
 }
 
@@ -70,7 +67,7 @@ impl Zones {
     }
 }
 
-/// `value` in the form that the database reads exactly as the type of `target`.
+/// Formats a time so that the `target` column reads it unambiguously.
 pub fn for_column<'a>(
     value: &Value<'a>,
     format: TimeFormat,
@@ -89,7 +86,7 @@ pub fn for_column<'a>(
         }
         Value::Bytes(_) => return Err(TimeError::WrongType("binary data")),
     };
-    // These stand for "no time", and the statement tests for them.
+    // Blank values and -1 mean "no time"; the statement handles them itself.
     if target.is_conditional && (is_blank(text) || text == "-1") {
         return Ok(value.clone());
     }
@@ -145,7 +142,7 @@ fn render(timestamp: Timestamp, target: Use, zones: Zones) -> Result<Value<'stat
     if target.time_type == TimeType::Instant {
         return zones.in_database(timestamp).map(Value::Time);
     }
-    // SQLite, and NULLIF on MySQL, compare these as text, so they are written in the usual form.
+    // Use the usual format, because SQLite and MySQL's NULLIF compare times as text.
     let has_fraction = local.nanosecond() >= 1_000;
     let pattern = match (target.time_type, timestamp) {
         (TimeType::Date, _) | (TimeType::DateOrDateTime, Timestamp::Date(_)) => "%F",

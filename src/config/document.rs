@@ -52,8 +52,8 @@ impl<'t> Document<'t> {
         Ok(Self { places, problems: Vec::new(), text, values, known: Vec::new() })
     }
 
-    /// Lets `edit` change the tree; it also gets the file's text. A new key is reported at the line
-    /// of its value's span, or at its table if the span is empty.
+    /// Calls `edit` with the TOML tree and the file's text. Errors in an added key use the line of
+    /// its value's span, or the table's line if that span is empty.
     pub fn rewrite<T>(&mut self, edit: impl FnOnce(&mut DeTable<'t>, &str) -> T) -> T {
         let values = std::mem::take(&mut self.values).into_iter();
         let mut root: DeTable<'t> =

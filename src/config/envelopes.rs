@@ -1,5 +1,3 @@
-//! Connects the queues' envelopes to the rest of the configuration and to the program.
-
 use super::error::Problem;
 use super::model::Config;
 use super::sections::Queue;
@@ -7,8 +5,7 @@ use crate::applier::Registry;
 use crate::event::EventTimeSource;
 
 impl Config {
-    /// The queues, with envelopes that know the database's zone, the ignored types and the
-    /// program's decoders.
+    /// The queues, with the database zone, ignored types and decoders set on each envelope.
     pub(crate) fn queues_for(&self, registry: &Registry) -> Vec<Queue> {
         let applied = registry.event_types();
         let ignored = self.ignored_event_types.iter().filter(|name| !applied.contains(name));
@@ -31,7 +28,7 @@ impl Config {
                     && envelope.ignores_time_of(name)
                 {
                     let reason = format!(
-                        "the list covers occurred_at, which the retention of {name:?} uses; a retry \
+                        "occurred_at is ignored, but retention for {name:?} needs it; a retry \
                          with a new time could be applied twice; set occurred_at to a field that \
                          retries do not change"
                     );
@@ -73,7 +70,7 @@ impl Config {
                 });
                 used.map(|field| {
                 format!(
-                    "the applier for {:?} uses the ignored field {field}; if copies differ in it, \
+                    "the applier for {:?} uses the ignored field {field}; if its values differ, \
                      the first value is stored and no conflict is reported",
                     applier.event_type()
                 )

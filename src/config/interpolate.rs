@@ -11,7 +11,6 @@ pub struct Interpolated {
     /// References that could not be resolved.
     pub unset: Vec<Problem>,
     pub notes: Vec<Problem>,
-    /// The files that were read, each with a hash of its content.
     pub files: Vec<(PathBuf, u64)>,
 }
 

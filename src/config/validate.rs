@@ -12,7 +12,6 @@ use crate::cmq::is_valid_name;
 use crate::support::bounded::NAME_RULE;
 
 pub const MAX_CONSUMER_BYTES: usize = 64;
-/// Shorter admin tokens get a warning.
 const MIN_TOKEN_CHARS: usize = 16;
 
 /// Records an error, given its key and reason.

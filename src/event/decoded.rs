@@ -27,13 +27,12 @@ pub struct DecodedEvent {
     /// The payload fields that `digest` leaves out.
     pub ignored_fields: Option<Arc<[Pointer]>>,
     pub traceparent: Option<TraceParent>,
-    /// The zone in which payload times without a zone are read.
+    /// The default zone for payload times.
     pub time_zone: Zone,
 }
 
 impl DecodedEvent {
-    /// The digests under which a copy of this event may have been claimed: the current one, and
-    /// those from before each field was appended to `envelope.ignore`.
+    /// The current digest, plus one for each earlier version of the `envelope.ignore` list.
     pub fn digests(&self) -> impl Iterator<Item = Digest> {
         let ignored = self.ignored_fields.as_deref().unwrap_or_default();
         let earlier = (0..ignored.len()).filter_map(|count| {

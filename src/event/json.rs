@@ -10,7 +10,6 @@ use serde::de::IgnoredAny;
 
 use super::malformed::Malformed;
 
-/// Deepest nesting of arrays and objects.
 pub const MAX_DEPTH: usize = 128;
 
 #[derive(Debug, Clone, PartialEq)]
@@ -98,8 +97,8 @@ fn has_duplicates(members: &[(Cow<'_, str>, Json<'_>)]) -> bool {
     (1..members.len()).any(|at| members[..at].iter().any(|(key, _)| *key == members[at].0))
 }
 
-/// Builds the tree of a text that serde_json has validated. serde_json exposes the source text of
-/// a value only by skipping over it, which would rescan the input once per level of nesting.
+/// Builds a tree from validated JSON in one pass. Getting each value's source text from serde_json
+/// would rescan the input at every nesting level.
 struct TreeBuilder<'a> {
     text: &'a str,
     position: usize,
@@ -149,7 +148,7 @@ impl<'a> TreeBuilder<'a> {
         }
         self.position += 1;
         if has_duplicates(&members) {
-            return Err(Malformed::new("an object of the JSON has a duplicate key"));
+            return Err(Malformed::new("a JSON object has a duplicate key"));
         }
         Ok(Node::Object(members))
     }
@@ -158,7 +157,7 @@ impl<'a> TreeBuilder<'a> {
         let start = self.position;
         let mut strings = serde_json::Deserializer::from_str(&self.text[start..]).into_iter();
         let Some(Ok(Text(text))) = strings.next() else {
-            // The only defect of a string that validation lets through.
+            // After validation, only an unpaired surrogate can make a string invalid.
             return Err(Malformed(format!(
                 "not JSON: the string at byte {start} contains an unpaired surrogate escape"
             )));

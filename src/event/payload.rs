@@ -40,8 +40,8 @@ impl Payload {
         json::parse(&self.text).expect("the payload was parsed before")
     }
 
-    /// The tree that statements read: [`Self::json`], plus the fields of a JSON object in
-    /// `data_base64`. Those are not in the text, because released digests depend on the text.
+    /// [`Self::json`] plus the fields decoded from `data_base64`. The payload text omits these
+    /// fields so that existing digests stay valid.
     pub fn fields(&self) -> Json<'_> {
         let mut payload = self.json();
         if let Some(Json { node: Node::Object(mut decoded), .. }) = self.data() {

@@ -62,14 +62,13 @@ impl Pointer {
         })
     }
 
-    /// Removes the values that [`Self::find_all`] finds from the tree, but not from its source
-    /// texts. An array element becomes null, so that the others keep their positions.
+    /// Removes the matches of [`Self::find_all`], leaving `Json::text` unchanged. Array elements
+    /// become null to preserve indexes.
     pub(super) fn remove(&self, json: &mut Json<'_>) {
         remove(json, &self.tokens);
     }
 
-    /// Whether one pointer leads to or into the value of the other. `*` in `self` matches any
-    /// token.
+    /// Whether either pointer is a prefix of the other. `*` in `self` matches any token.
     pub fn overlaps(&self, other: &Self) -> bool {
         self.tokens.iter().zip(&other.tokens).all(|(own, other)| own == other || own == ANY)
     }
@@ -82,7 +81,7 @@ impl Pointer {
         child_pointer(&self.text, token).parse().expect("the token is escaped")
     }
 
-    /// This pointer relative to `parent`, if it leads to or into `parent`.
+    /// The rest of this pointer, if it starts with `parent`.
     pub(super) fn strip_prefix(&self, parent: &Self) -> Option<Self> {
         self.text.strip_prefix(&parent.text)?.parse().ok()
     }

@@ -47,7 +47,6 @@ pub enum TimeFormat {
     MonthFirst,
 }
 
-/// Why a value is not a time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum TimeError {
     /// A JSON value other than a string or a number.
@@ -125,7 +124,7 @@ pub enum Timestamp {
     Date(NaiveDate),
 }
 
-/// Reads a point in time. One without a zone is read in `zone`.
+/// Parses a point in time, using `zone` as the default zone.
 pub fn read_time(
     value: &Json<'_>,
     format: TimeFormat,
@@ -189,7 +188,7 @@ fn from_number(text: &str, format: TimeFormat) -> Result<Timestamp, TimeError> {
     })
 }
 
-/// A number times 10^9. A double would lose the microseconds.
+/// Parses a number and scales it by 10^9 exactly; `f64` would lose precision.
 fn billionths(text: &str) -> Option<i128> {
     let canonical = canonical_number(text).ok()?;
     let (digits, exponent) = canonical.split_once('e').unwrap_or((&canonical, "0"));
@@ -250,7 +249,7 @@ fn from_text(text: &str, format: TimeFormat) -> Result<Timestamp, TimeError> {
     let formats: &[&str] = if digits(rest) == 6 { &["%H%M%S%.f"] } else { &TIMES_OF_DAY };
     let time = formats.iter().find_map(|format| NaiveTime::parse_and_remainder(rest, format).ok());
     let (time, suffix) = time.ok_or(TimeError::Invalid)?;
-    // Added up, so that a leap second becomes the second after it, as in `parse_time`.
+    // Adding the parts rolls a leap second over to the next second, as in `parse_time`.
     let local = Timestamp::Local(
         NaiveDateTime::from(date)
             + TimeDelta::seconds(time.num_seconds_from_midnight().into())
@@ -283,7 +282,7 @@ fn zone_suffix(text: &str) -> Option<Zone> {
 }
 
 fn leading_date(text: &str, format: TimeFormat) -> Result<(NaiveDate, &str), TimeError> {
-    // chrono reads a two-digit year as one of the first century.
+    // chrono would read the two-digit year 26 as AD 26.
     let first_year = if digits(text) >= 4 { 1 } else { 1000 };
     let parse = |patterns: &[&str]| {
         let date = patterns.iter().find_map(|it| NaiveDate::parse_and_remainder(text, it).ok());

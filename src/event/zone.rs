@@ -1,5 +1,3 @@
-//! Time zones: a fixed offset from UTC, or a name from the IANA database.
-
 use std::fmt;
 use std::str::FromStr;
 
@@ -49,7 +47,7 @@ impl Zone {
         }
     }
 
-    /// `time` as the clocks of this zone show it.
+    /// Converts `time` to this zone.
     pub fn local(self, time: DateTime<Utc>) -> DateTime<FixedOffset> {
         time.with_timezone(&match self.0 {
             Rule::Fixed(offset) => offset,
@@ -57,7 +55,7 @@ impl Zone {
         })
     }
 
-    /// The instants at which the clocks of this zone show `local`: none or two at a clock change.
+    /// Converts a local time to UTC. A clock change can give zero or two results.
     pub fn instants(self, local: NaiveDateTime) -> MappedLocalTime<DateTime<Utc>> {
         match self.0 {
             Rule::Fixed(offset) => offset.from_local_datetime(&local).map(|time| time.to_utc()),

@@ -41,7 +41,7 @@ impl Lines {
     pub fn new(mut reader: impl Read + 'static) -> io::Result<Self> {
         let mut start = Vec::new();
         reader.by_ref().take(2).read_to_end(&mut start)?;
-        // Every supported format starts with an ASCII character, which reveals unmarked UTF-16.
+        // Detect UTF-16 without a BOM by the first character, which is ASCII in every format.
         let encoding = match start[..] {
             [0xff, 0xfe] | [1..0x80, 0] => Some(UTF_16LE),
             [0xfe, 0xff] | [0, 1..0x80] => Some(UTF_16BE),
@@ -84,7 +84,6 @@ impl Lines {
         Ok(Some(line))
     }
 
-    /// Makes the line that was just read the next one again.
     pub fn push_back(&mut self, line: Vec<u8>) {
         self.pushed_back = Some(line);
         self.number -= 1;

@@ -77,7 +77,7 @@ impl Messages {
         if syntax == Syntax::Xml || syntax::has_open_bracket(&message.body) {
             return Err(ReadError::new(message.line, reason));
         }
-        // The boundary is clear, and some producers do send invalid JSON.
+        // Only warn: the message's end is known, and some producers send invalid JSON.
         message.warning = Some(reason);
         Ok(())
     }
@@ -128,7 +128,7 @@ struct Feed<'a> {
     lines: &'a mut Lines,
     message: &'a mut Message,
     current: io::Cursor<Vec<u8>>,
-    /// Kept here because the parsers wrap I/O errors in their own types.
+    /// The original read error, which the parsers would otherwise wrap.
     error: Option<ReadError>,
 }
 

@@ -1,4 +1,4 @@
-//! Recognizes where a message ends. Interpreting it is the envelope's job.
+//! Finds where a message ends.
 
 use std::borrow::Cow;
 use std::io::{self, BufRead, Read};

@@ -21,7 +21,7 @@ const STACK_PER_TOKEN: usize = 16 << 10;
 pub struct Analysis {
     pub parse_error: Option<String>,
     pub uses: Vec<Option<Use>>,
-    /// Parameters that are equated with a column that is not updated.
+    /// Parameters in `column = :name` conditions, unless the column is updated.
     pub keys: BTreeSet<usize>,
     /// Parameters that make a calculation NULL.
     pub nulls: BTreeSet<usize>,
@@ -40,7 +40,7 @@ impl Analysis {
         })
     }
 
-    /// Building, visiting and dropping the tree all recurse, and the caller's stack may be small.
+    /// Analyses on a thread with a large stack, because all tree operations recurse.
     fn on_own_stack(tokens: &[Token], dialect: Dialect) -> Result<Self, String> {
         if tokens.len() > MAX_TOKENS {
             return Err(format!("it has more than {MAX_TOKENS} tokens"));

@@ -25,7 +25,7 @@ pub fn in_tree(statement: &Statement, names: &[&str]) -> bool {
     statement.visit(&mut Updates { names, ctes: HashMap::new() }).is_break()
 }
 
-/// The fallback without a tree.
+/// The token-based fallback for statements that cannot be parsed.
 pub fn in_tokens(tokens: &[Token]) -> bool {
     // Upserts process every row of their input, and FOR UPDATE only locks.
     let updates = find(tokens, "UPDATE").any(|at| at == 0 || !tokens[at - 1].is("DO|KEY|FOR|ON"));
@@ -73,7 +73,7 @@ impl Visitor for Updates<'_> {
             }
             _ => return ControlFlow::Continue(()),
         };
-        // Single events may appear beside groups, to select the latest event for each row.
+        // Ungrouped events may be joined with grouped ones to pick each row's latest event.
         if inputs == BTreeSet::from([Form::Total]) || self.forms(statement).contains(&Form::Grouped)
         {
             ControlFlow::Continue(())
@@ -86,7 +86,7 @@ impl Visitor for Updates<'_> {
 /// Collects the forms in which a node reads the batch, directly or through WITH queries.
 struct Reads<'a> {
     context: &'a Updates<'a>,
-    /// What each enclosing SELECT makes of its input.
+    /// How each enclosing SELECT aggregates its input.
     selects: Vec<Form>,
     found: BTreeSet<Form>,
 }

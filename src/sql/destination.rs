@@ -1,4 +1,4 @@
-//! Where values go: name resolution, and the path from an operand to the result of an expression.
+//! Traces values through expressions to their destination columns.
 
 use sqlparser::ast::{Expr, ObjectName, TableFactor, TableWithJoins};
 
@@ -31,7 +31,7 @@ pub fn backquote(name: &str) -> String {
 /// What determines the type of a value.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Destination {
-    /// The column of this name in the first of the tables that has one.
+    /// A column name, looked up in each table in order.
     Named(Vec<Table>, String),
     /// The column at this index from 0, in an INSERT without a column list.
     Position(Table, usize),
@@ -48,12 +48,11 @@ pub enum Destination {
 /// What happens to a value before it reaches its destination.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Role {
-    /// Nothing, except that COALESCE, CASE and the like may choose it, or an interval shift it.
+    /// The value is used directly, selected by COALESCE or CASE, or shifted by an interval.
     Value,
     /// The value is added, subtracted, negated or passed to ABS, or compared with a sum.
     Term,
-    /// The value is part of a product or quotient, or the argument of a rounding function. What is
-    /// rounded has [`Destination::Number`].
+    /// The value is multiplied, divided or rounded. Rounded values get [`Destination::Number`].
     Factor,
     /// The value passes through a string function, or is a LIKE pattern.
     Concatenated,
@@ -124,7 +123,7 @@ pub enum Source {
     Number,
 }
 
-/// Something that reaches the result of an expression.
+/// A value that contributes to an expression's result.
 #[derive(Clone)]
 pub struct Operand {
     pub source: Source,
@@ -175,8 +174,7 @@ fn collect(expr: &Expr, path: (Role, bool), scope: &Scope, found: &mut Vec<Opera
                         .for_each(|argument| collect(argument, path, scope, found));
                     return found[first..].iter_mut().for_each(|operand| operand.is_clamped = true);
                 }
-                // The statement may remove what the column cannot store; the server checks the
-                // result.
+                // REPLACE may remove invalid characters, so leave validation to the server.
                 "replace" | "regexp_replace" if role == Role::Value => {
                     (at(&[2]), Role::Concatenated, false)
                 }

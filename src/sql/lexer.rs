@@ -43,12 +43,12 @@ pub enum Kind {
 pub struct Token {
     pub kind: Kind,
     pub text: String,
-    /// The number of parentheses around it. A parenthesis is outside its own pair.
+    /// The token's nesting depth. A parenthesis does not count its own pair.
     pub depth: usize,
 }
 
 impl Token {
-    /// Whether it is one of the keywords or symbols in `alternatives`, separated by `|`.
+    /// Whether the token matches one of the `|`-separated keywords or symbols.
     pub fn is(&self, alternatives: &str) -> bool {
         matches!(self.kind, Kind::Word | Kind::Symbol)
             && alternatives.split('|').any(|word| self.text.eq_ignore_ascii_case(word))
@@ -96,7 +96,7 @@ pub fn enclosing(tokens: &[Token], at: usize) -> &[Token] {
 /// Describes the string, quoted name or comment that does not end.
 pub type Unclosed = &'static str;
 
-/// Returns tokens whose texts add up to `sql`.
+/// Lossless: concatenating the tokens gives `sql`.
 pub fn tokenize(sql: &str, dialect: Dialect) -> Result<Vec<Token>, Unclosed> {
     let (mut tokens, mut rest) = (Vec::new(), sql);
     let (mut depth, mut follows_dot) = (0_usize, false);

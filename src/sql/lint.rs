@@ -27,7 +27,7 @@ fn names(statement: &Statement) -> Vec<&str> {
     statement.tokens.iter().filter_map(Token::parameter).collect()
 }
 
-/// Whether it is an UPDATE for one event that does not look at the event's time.
+/// Whether the statement is a per-event UPDATE that ignores the event's time.
 fn is_untimed_update(statement: &Statement) -> bool {
     let mut outermost = statement.tokens.iter().filter(|token| token.depth == 0);
     let verb = outermost.find(|token| token.is("UPDATE|INSERT|REPLACE|MERGE|SELECT"));
@@ -41,7 +41,8 @@ fn is_untimed_update(statement: &Statement) -> bool {
 enum VersionGuard {
     /// `SET version = :v WHERE version < :v`, which is meant to skip old events.
     Newer,
-    /// `SET version = version + 1 WHERE version = :v`, or the same with `:v` and `:v - 1`.
+    /// `SET version = version + 1 WHERE version = :v`, or `SET version = :v WHERE version = :v -
+    /// 1`.
     Next,
 }
 

@@ -1,5 +1,5 @@
-//! Hands tokens to `sqlparser`. Literals lose their contents, parameters are numbered, and vendor
-//! syntax that it lacks is replaced by syntax with the same data flow. The result never runs.
+//! Rewrites tokens for `sqlparser`: empties literals, numbers parameters and replaces unsupported
+//! vendor syntax. The result is only analysed, never run.
 
 use sqlparser::ast;
 use sqlparser::dialect::{self, PostgreSqlDialect};
@@ -76,7 +76,7 @@ pub fn parse(tokens: &[Token], dialect: Dialect) -> Result<ast::Statement, Parse
         at += length;
     }
     parse_with(grammar, output.clone()).or_else(|error| match dialect {
-        // SQLite has adopted PostgreSQL syntax that its own grammar in `sqlparser` lacks.
+        // SQLite accepts some PostgreSQL syntax that `sqlparser`'s SQLite dialect rejects.
         Dialect::Sqlite => parse_with(&PostgreSqlDialect {}, output).or(Err(error)),
         Dialect::Postgres | Dialect::Mysql => Err(error),
     })
@@ -100,7 +100,7 @@ fn rewrite(tokens: &[Token], at: usize, dialect: Dialect) -> Option<(usize, &'st
         rest.get(1).is_some_and(|next| matches!(next.kind, Kind::String | Kind::Number));
     let (is_mysql, is_sqlite) = (dialect == Dialect::Mysql, dialect == Dialect::Sqlite);
     if is("ON CONFLICT|DUPLICATE") {
-        // LIMIT ends the SELECT, which would take ON for an alias or a join condition.
+        // End the SELECT with LIMIT, or ON would be parsed as an alias or a join condition.
         let mut statement = before.iter().rev().take_while(|token| token.depth >= rest[0].depth);
         let last_clause = statement
             .find(|it| it.depth == rest[0].depth && it.is("SELECT|LIMIT|FETCH|UPDATE|SHARE"));

@@ -39,7 +39,7 @@ struct Finder<'a> {
     proposed: HashMap<String, Vec<Cause>>,
     /// Parameters for which the current UPDATE requires IS NOT NULL.
     required: Vec<&'a str>,
-    /// Expressions that were evaluated as part of a larger one, which may protect them.
+    /// Subexpressions already evaluated with their parent, which may handle their NULL.
     seen: HashSet<*const Expr>,
     /// Parameters that are directly next to an operator.
     operands: BTreeSet<usize>,
@@ -123,7 +123,7 @@ impl<'a> Finder<'a> {
             let own = condition.map(|it| self.not_null_if(it, true)).unwrap_or_default();
             causes.extend(self.causes(result).into_iter().filter(|cause| {
                 let name = &self.names[cause.index];
-                // A branch that only returns a parameter may be taken just when it is present.
+                // Skip a branch that only returns a parameter: its condition may rule out NULL.
                 cause.is_calculated && !own.contains(name) && !handled.contains(name)
             }));
             handled.extend(condition.map(|it| self.not_null_if(it, false)).unwrap_or_default());
@@ -131,7 +131,7 @@ impl<'a> Finder<'a> {
         causes
     }
 
-    /// The parameters that cannot be NULL if `condition` is met, or if it is not met.
+    /// The parameters that cannot be NULL when `condition` evaluates to `is_met`.
     fn not_null_if(&mut self, condition: &Expr, is_met: bool) -> Vec<&'a str> {
         let tested: Vec<&Expr> = match (condition, is_met) {
             (Expr::Nested(inner), _) => return self.not_null_if(inner, is_met),
@@ -170,7 +170,7 @@ impl<'a> Finder<'a> {
             Shape::Call(name, values) if name == "coalesce" || name == "ifnull" => values,
             _ => vec![value],
         });
-        // Arithmetic in the condition is still to be visited in its own right.
+        // Preserve `seen`, so that arithmetic in the condition is still checked later.
         let seen = std::mem::take(&mut self.seen);
         let causes = self.all(&tested.collect::<Vec<_>>());
         self.seen = seen;
@@ -215,12 +215,11 @@ impl<'a> Finder<'a> {
         self.proposed = proposed;
     }
 
-    /// Evaluates an expression that nothing around it protects.
+    /// Evaluates an expression that has no enclosing NULL check.
     fn evaluate(&mut self, expr: &Expr) -> Vec<Cause> {
         let causes = self.causes(expr);
         let calculated = causes.iter().filter(|it| it.is_calculated).map(|it| it.index);
-        // `CAST(:cents AS DECIMAL) / 100` loses no stored value, and is how to keep a NULL on
-        // purpose.
+        // Allow `CAST(:cents AS DECIMAL) / 100`: it reads no column, so NULL loses nothing.
         let calculated = calculated.filter(|at| self.operands.contains(at) || has_column(expr));
         self.found.extend(calculated.filter(|at| !self.required.contains(&self.names[*at])));
         causes
@@ -256,8 +255,8 @@ fn has_column(expr: &Expr) -> bool {
     tree::has_expr(expr, |it| matches!(tree::shape(it), Shape::Column(_)))
 }
 
-/// The fallback without a tree: a parameter, or the upsert column that it fills, is next to an
-/// arithmetic operator.
+/// The fallback for unparsed statements. Finds parameters that are next to an arithmetic operator,
+/// directly or through an upsert column.
 pub fn in_tokens(tokens: &[Token]) -> BTreeSet<usize> {
     let mut columns = Vec::new();
     for (pattern, length) in [("excluded .", 3), ("VALUES|VALUE (", 4)] {

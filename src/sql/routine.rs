@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use super::destination::Table;
 use super::lexer::{Dialect, Kind, Token, contains, find, starts_with, tokenize};
 
-/// What a procedure does that matters to the transaction and session that call it.
+/// A procedure's effects on the caller's transaction and session.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Routine {
     pub transaction_control: BTreeSet<&'static str>,

@@ -10,7 +10,7 @@ pub fn names_schema(sql: &str, schema: &str) -> bool {
     let dialects = [Dialect::Postgres, Dialect::Mysql, Dialect::Sqlite];
     let readings = dialects.into_iter().filter_map(|dialect| tokenize(sql, dialect).ok());
     let plausible = readings.filter(|tokens| !contains(tokens, "`|#"));
-    // With an escaped quote the dialects disagree on where strings end, so every reading counts.
+    // Dialects disagree on whether a backslash escapes a quote, so try each dialect.
     let count = if sql.contains("\\'") { dialects.len() } else { 1 };
     let found = plausible.take(count).map(|tokens| is_in_tokens(tokens, schema));
     found.max().unwrap_or_else(|| is_in_text(sql, schema))

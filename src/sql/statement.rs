@@ -1,5 +1,3 @@
-//! One validated statement, with the results of its analysis.
-
 use std::sync::Arc;
 
 use super::analysis::Analysis;
@@ -10,23 +8,20 @@ use super::{routine, schema};
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum StatementError {
-    /// The statement has only whitespace and comments.
     #[error("the statement is empty")]
     Empty,
     #[error("the string has more than one statement; write a list: sql = [\"…\", \"…\"]")]
     SeveralStatements,
-    /// A string, quoted name or comment does not end.
     #[error("{0} is not closed")]
     Unclosed(&'static str),
     #[error("{0:?} is a positional parameter; write named ones, like :account_id")]
     Positional(String),
     /// The statement would end or change the event's transaction, or outlive the event.
     #[error(
-        "a statement cannot begin with {0}: hapax runs it in its own transaction; INSERT, UPDATE, \
-         DELETE, REPLACE, MERGE, SELECT, WITH, VALUES, CALL and DO can begin one"
+        "a statement cannot begin with {0}: hapax manages the transaction; use INSERT, UPDATE, \
+         DELETE, REPLACE, MERGE, SELECT, WITH, VALUES, CALL or DO"
     )]
     Beginning(String),
-    /// A session variable keeps its value from one event to the next.
     #[error(
         "@{0} belongs to the session, so an event would see the previous event's value; use a \
          subquery, or a procedure with a local variable"
@@ -214,7 +209,7 @@ impl Statement {
         self.parameter_names().skip(self.parameters_before_where())
     }
 
-    /// Why there is no syntax tree. Every entry of [`Self::uses`] is `None` in that case.
+    /// The reason that parsing failed. If set, every entry of [`Self::uses`] is `None`.
     pub fn parse_error(&self) -> Option<&str> {
         self.analysis.parse_error.as_deref()
     }

@@ -12,7 +12,6 @@ use sqlparser::ast::{
 pub enum Shape<'a> {
     /// The index of a parameter occurrence.
     Parameter(usize),
-    /// The parts of a column's name.
     Column(Vec<String>),
     Number,
     /// Parentheses, a collation, or a time shifted by an interval.

@@ -17,7 +17,6 @@ use super::tree::{self, Shape};
 /// An assignment to an existing row.
 #[derive(Debug)]
 pub struct Assigned {
-    /// The parts of the column's name.
     pub column: Vec<String>,
     /// The parameter, if it is the whole new value.
     pub parameter: Option<usize>,
@@ -44,7 +43,7 @@ pub fn find(statement: &Statement, names: &[&str]) -> Found {
     finder.found.uses = vec![None; names.len()];
     _ = statement.visit(&mut finder);
 
-    // In `:a > :b`, one parameter is a number if the statement calculates with the other.
+    // In `:a > :b`, if either parameter is used in arithmetic, both are numbers.
     let is_number = |usage: &Use| matches!(usage.role, Role::Term | Role::Factor);
     let uses = names.iter().zip(&finder.found.uses);
     let numbers: BTreeSet<&str> =
@@ -122,8 +121,7 @@ impl Finder {
         self.record(&operands(expr, role, &self.scope), &Destination::Number, Relation::Other);
     }
 
-    /// Skips nested operators of the same kind: they are visited in turn, and tracing them here
-    /// would take quadratic time.
+    /// Skips nested operators of the same kind to avoid quadratic time. They are visited later.
     fn calculate_each(&mut self, inputs: Vec<&Expr>, role: Role) {
         for input in inputs {
             match (tree::shape(input), role) {
@@ -167,7 +165,6 @@ impl Finder {
         }
     }
 
-    /// Compares values, or rows member by member.
     fn compare(&mut self, left: &Expr, right: &Expr, relation: Relation) {
         if let Expr::Subquery(query) = right {
             return self.compare_with_query(left, query, relation);

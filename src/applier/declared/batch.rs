@@ -1,5 +1,3 @@
-//! The value of `:batch`.
-
 use crate::applier::event::RawEvent;
 use crate::applier::parameter::METADATA_PARAMETERS;
 use crate::applier::time::Storage;

@@ -92,7 +92,7 @@ fn steps(
         let (StatementSpec::Text(sql) | StatementSpec::Table { sql, .. }) = spec;
         let statement = Statement::parse(sql, database.dialect)
             .map_err(|error| invalid(&key, error.to_string()))?;
-        // In a list, the applier's `rows` covers the statements whose rows can be counted.
+        // Statements in a list inherit the applier's `rows` if they report a row count.
         let inherited =
             default_rows.filter(|rows| check(&statement, Some(*rows), database).is_ok());
         let (rows, for_each) = match spec {
@@ -118,7 +118,6 @@ fn steps(
     Ok(steps)
 }
 
-/// The parameter that `for_each` names.
 fn array_name<'a>(
     text: &'a str,
     statement: &Statement,
@@ -135,7 +134,7 @@ fn array_name<'a>(
     };
     let name = text.strip_prefix(':').filter(is_field);
     name.ok_or_else(|| {
-        "expected the parameter for an array of the payload, such as \":items\"".into()
+        "expected a parameter that names a payload array, such as \":items\"".into()
     })
 }
 
@@ -155,7 +154,6 @@ fn emits(
     Ok(emits)
 }
 
-/// Validates a statement together with its expected row count.
 fn check(statement: &Statement, rows: Option<Rows>, database: &BackendInfo) -> Result<(), String> {
     if rows.is_some() && database.counts_upserts_twice && statement.has_unreliable_mysql_row_count()
     {
@@ -193,9 +191,8 @@ fn check(statement: &Statement, rows: Option<Rows>, database: &BackendInfo) -> R
     }
 }
 
-/// The values that most likely identify the row that an event changes: the first key in a WHERE
-/// clause, or else the first parameter of one, or else the first parameter. Events for one row have
-/// equal keys, so sorting keeps their order.
+/// Picks the parameters that most likely identify the changed row. In order of preference: the
+/// first WHERE key, the first WHERE parameter, the first parameter.
 fn row_key(steps: &[DeclaredStep]) -> Vec<KeyPosition> {
     let first = |names_in: fn(&Statement) -> Vec<&str>, limit: usize| {
         steps.iter().enumerate().filter(|(_, it)| !it.step.repeats).find_map(|(step, it)| {

@@ -1,5 +1,3 @@
-//! A validated `[[applier]]`.
-
 use std::sync::{Arc, Mutex};
 
 use super::spec::DeclaredApplierError;
@@ -32,17 +30,16 @@ pub(super) struct KeyPosition {
 
 pub(super) struct PreparedApplier {
     pub(super) statements: Prepared,
-    /// One for each `emit`; empty if that has no query.
+    /// The prepared query of each `emit` entry; empty for an entry without a query.
     pub(super) emits: Vec<Prepared>,
 }
 
-/// The configuration key of a statement.
 pub(super) fn statement_key(index: usize, count: usize) -> String {
     if count > 1 { format!("sql[{index}]") } else { "sql".to_owned() }
 }
 
 impl DeclaredApplier {
-    /// The same applier for a database whose `time_zone` is `zone`.
+    /// Sets the database's time zone.
     #[must_use]
     pub fn with_time_zone(mut self, zone: Option<Zone>) -> Self {
         self.storage.zone = zone;
@@ -81,7 +78,7 @@ impl DeclaredApplier {
         statements.chain(sent).map(|(key, reason)| DeclaredApplierError { key, reason }).collect()
     }
 
-    /// Excludes the queries of `emit`.
+    /// The applier's statements, excluding `emit` queries.
     pub fn statements(&self) -> impl Iterator<Item = &Statement> {
         self.steps.iter().map(|it| &it.step.statement)
     }

@@ -1,5 +1,3 @@
-//! Runs a declared applier for a batch of events.
-
 use std::sync::{Arc, MutexGuard};
 
 use diesel::result::QueryResult;
@@ -103,7 +101,6 @@ impl DeclaredApplier {
         Ok(Vec::new())
     }
 
-    /// Runs all statements for `rows`, and then emits their messages.
     fn run_together(
         &self,
         tx: &mut DbConnection,

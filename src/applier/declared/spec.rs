@@ -1,5 +1,3 @@
-//! An `[[applier]]` as it is written in the configuration.
-
 use std::collections::BTreeMap;
 
 use serde::Deserialize;

@@ -37,14 +37,14 @@ pub fn translate(applier: &mut Section<'_, '_>, dialect: Option<Dialect>, has_zo
     ]);
 }
 
-/// On PostgreSQL, statements ran in the server's time zone; the default is now UTC.
+/// The old format used the PostgreSQL server's time zone, whereas the current default is UTC.
 fn use_server_time_zone(applier: &mut Section<'_, '_>) {
     let statements = applier.get("sql").and_then(|sql| sql.get_ref().as_array());
     let Some(statements) = statements.filter(|list| !list.is_empty()).cloned() else { return };
     // NULL selects the session's default, until the end of the transaction.
     let reset = string(NO_SPAN, "SELECT set_config('TimeZone', NULL, true)");
     applier.set("sql", array(std::iter::once(reset).chain(statements)));
-    let reason = "an added first statement selects the server's time zone; set database.time_zone \
+    let reason = "this applier runs in the database server's time zone; set database.time_zone \
                   to that zone before you replace [[applier.statement]]";
     applier.warn("statement", reason);
 }
@@ -71,7 +71,7 @@ fn statements(applier: &mut Section<'_, '_>, dialect: Option<Dialect>) {
     applier.table_or_new("parameters", |section| {
         for parameter in rewriter.used() {
             if parameter.name == "occurred_at" {
-                // A missing time was bound as NULL.
+                // The old format bound a missing event time as NULL.
                 let optional = Spanned::new(NO_SPAN, DeValue::Boolean(true));
                 section.set("occurred_at", table([("optional", optional)]));
             }
@@ -129,7 +129,7 @@ fn statement(section: &mut Section<'_, '_>, rewriter: &mut Rewriter) {
     section.replace(key, "sql", string(original.span(), rewritten));
     if is_batch {
         section.obsolete(&[("rows_per", "rows is checked for each event")]);
-        let reason = "deprecated; it runs once per event, with one row in `batch`; write sql \
+        let reason = "deprecated; the SQL runs once per event, with one row in `batch`; write sql \
                       with :name parameters, or with :batch for a whole batch";
         section.warn(key, reason);
     }

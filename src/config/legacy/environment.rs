@@ -57,7 +57,7 @@ impl Override {
         })
     }
 
-    /// Whether the file refers to it as `${NAME}`, which makes it an ordinary variable.
+    /// Whether the file references this variable as `${NAME}`. If so, it is not an override.
     pub(super) fn is_used_in(&self, file: &str) -> bool {
         let reference = format!("${{{}}}", self.name);
         file.lines().any(|line| line.contains(&reference) && !line.trim_start().starts_with('#'))

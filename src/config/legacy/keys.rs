@@ -40,7 +40,7 @@ pub fn translate(root: &mut Section<'_, '_>) -> Settings {
 /// `rewind_seconds = 60` becomes `rewind = "60s"`.
 fn duration(section: &mut Section<'_, '_>, old: &str, new: &str, range: RangeInclusive<u64>) {
     let Some(span) = section.get(old).map(toml::Spanned::span) else { return };
-    // After an error, a valid stand-in avoids a second one about the missing new key.
+    // Replace an invalid number, or the new key would also be reported as missing.
     let number = section.take_number(old, range.clone()).unwrap_or(*range.end());
     let text = format!("{number}{}", if old.ends_with("_days") { " days" } else { "s" });
     section.warn(old, format!("deprecated; write {new} = \"{text}\""));
@@ -73,7 +73,7 @@ fn retained(section: &mut Section<'_, '_>, key: &str, range: RangeInclusive<u64>
     section.take_number(key, range).inspect(|_| section.warn(key, STILL_APPLIED))
 }
 
-/// Returns the backoff. A number of retries becomes the time that those retries took.
+/// Converts the retry count to a total duration, and returns the backoff range.
 fn held(section: &mut Section<'_, '_>) -> Option<(Duration, Duration)> {
     let first = retained(section, "first_retry_seconds", 1..=DAY_SECONDS);
     let longest = retained(section, "longest_retry_seconds", 1..=DAY_SECONDS);
@@ -133,7 +133,7 @@ fn retention(section: &mut Section<'_, '_>) {
     duration(section, "retention_days", "keep", 1..=36_500);
     duration(section, "producer_retry_days", "producer_retries", 0..=36_500);
     duration(section, "max_held_days", "max_held", 0..=36_500);
-    section.obsolete(&[("max_future_skew_seconds", "the horizon never passes the clock")]);
+    section.obsolete(&[("max_future_skew_seconds", "future times do not advance purging")]);
     if section.text("event_time").as_deref() == Some("snowflake") {
         let fields = ["epoch_millis", "shift_bits"]
             .into_iter()

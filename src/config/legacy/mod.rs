@@ -47,7 +47,7 @@ pub fn translate<'t>(
     (report.warnings, settings)
 }
 
-/// Whether the file was written for a release that promises to ignore `HAPAX_*` variables.
+/// Whether the file uses the current format, which ignores `HAPAX_*` overrides.
 fn is_current_format(root: &DeTable<'_>, text: &str) -> bool {
     let mut report = Report::default();
     keys::translate(&mut Section::root(&mut root.clone(), &mut report));

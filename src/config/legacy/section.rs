@@ -73,7 +73,7 @@ impl<'a, 't> Section<'a, 't> {
         self.table.insert(Spanned::new(NO_SPAN, key.to_owned().into()), value);
     }
 
-    /// Sets `new`, the replacement of the key `old`, unless the file has both.
+    /// Sets the key `new` in place of `old`. Reports an error if the file has both.
     pub fn replace(&mut self, old: &str, new: &str, value: Value<'t>) {
         if self.get(new).is_some() {
             self.error(old, format!("{new} is also set; keep only {new}"));

@@ -70,7 +70,7 @@ pub struct Parameter {
 }
 
 impl Parameter {
-    /// Its name in the rewritten SQL, where `:batch` is reserved.
+    /// The parameter's name in the rewritten SQL, where `:batch` is reserved.
     pub fn bound_name(&self) -> &str {
         if self.name == ROWSET { "batch__field" } else { &self.name }
     }
@@ -91,8 +91,8 @@ impl Rewriter {
         self.parameters.iter().filter(|parameter| self.used.contains(&parameter.name))
     }
 
-    /// The name of a second parameter with the value's JSON text, where one is needed: SQLite got
-    /// a `numeric` as text, so it stored the trailing zero of 19.90 and computed 5.0 / 2 as 2.5.
+    /// Names an extra parameter for the value's JSON text, if needed. The old format bound
+    /// `numeric` as text on SQLite, which preserved trailing zeros (19.90, 5.0 / 2).
     pub fn source_text_name(&self, parameter: &Parameter) -> Option<String> {
         (self.dialect == Dialect::Sqlite && parameter.sql_type == SqlType::Numeric)
             .then(|| format!("{}__text", parameter.name))
@@ -104,7 +104,7 @@ impl Rewriter {
         let (mut rewritten, mut copied) = (String::new(), 0);
         for (range, replacement) in edits {
             rewritten += sql.get(copied..range.start).ok_or("the SQL cannot be tokenized")?;
-            // As in `LIMIT:n`.
+            // Avoid joining the replacement to a keyword, as in `LIMIT:n`.
             if rewritten.ends_with(char::is_alphanumeric) {
                 rewritten.push(' ');
             }
@@ -174,7 +174,8 @@ impl Rewriter {
         let (name, value) = (&parameter.name, self.typed(parameter));
         // MySQL takes a bare placeholder in a select list for a string.
         let cast = |sql_type: &str| format!("CAST({value} AS {sql_type}) AS `{name}`");
-        // MySQL 8 silently cuts such a string at 64 KiB. The unused branch widens it to 16 MiB.
+        // MySQL 8 silently truncates a string parameter in a subquery to 64 KiB. A branch that is
+        // never taken widens the result type to 16 MiB.
         let wide = |value: &str, filler: &str| {
             format!("IF(TRUE, {value}, REPEAT({filler}, 65536)) AS `{name}`")
         };
@@ -208,7 +209,7 @@ impl Rewriter {
 }
 
 type Located = (Token, Range<usize>);
-/// Bytes of the statement and their replacement.
+/// A byte range and its replacement.
 type Edit = (Range<usize>, String);
 
 /// The tokens of `sql`, without whitespace and comments.

@@ -24,12 +24,10 @@ impl TryFrom<String> for Charset {
 }
 
 impl Charset {
-    /// The charset of `bytes`, given the configured one.
+    /// Chooses between UTF-8 and the configured charset, since a relay may have converted the body.
     ///
-    /// A relay may have converted the body to UTF-8, and UTF-8 Chinese often decodes as GBK without
-    /// an error. Valid UTF-8 alone proves nothing, since 茅台 in GBK is valid UTF-8 too; valid UTF-8
-    /// that contains a Chinese character or an emoji is taken as UTF-8, unless the configured
-    /// charset gives a plausible text as well.
+    /// Some bytes are valid in both (茅台 in GBK), so UTF-8 is chosen only if it yields a Chinese
+    /// character or an emoji. Fails if both readings are plausible.
     pub(super) fn of(bytes: &[u8], configured: Option<Self>) -> Result<Self, Malformed> {
         let Some(configured) = configured.filter(|charset| charset.0 != UTF_8) else {
             return Ok(Self(UTF_8));
@@ -51,8 +49,8 @@ impl Charset {
         Ok(Self(UTF_8))
     }
 
-    /// The charset that a body names for itself. UTF-16 is ignored: .NET declares it for any
-    /// string, and a label that is readable as ASCII is not in UTF-16.
+    /// Parses a body's charset declaration. Ignores UTF-16, which .NET declares wrongly: a real
+    /// UTF-16 label would not be readable as ASCII.
     pub(super) fn declared(label: &[u8]) -> Option<Self> {
         let charset = Self(Encoding::for_label_no_replacement(label)?);
         charset.is_ascii_compatible().then_some(charset)

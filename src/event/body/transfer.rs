@@ -19,7 +19,7 @@ const ANY_PADDING: GeneralPurposeConfig =
     GeneralPurposeConfig::new().with_decode_padding_mode(DecodePaddingMode::Indifferent);
 static ENGINES: [GeneralPurpose; 2] =
     [GeneralPurpose::new(&STANDARD, ANY_PADDING), GeneralPurpose::new(&URL_SAFE, ANY_PADDING)];
-/// A producer's own Base64, inside the Base64 that an SDK's encoding option adds.
+/// The producer and its SDK may each add a layer of Base64.
 const MAX_BASE64_LAYERS: usize = 2;
 
 /// The content of a body. No body in a supported format is also valid Base64 or gzip, so

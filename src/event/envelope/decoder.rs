@@ -1,5 +1,3 @@
-//! A decoding step supplied by a Rust program.
-
 use std::fmt;
 use std::panic::{AssertUnwindSafe, RefUnwindSafe, catch_unwind};
 use std::sync::Arc;

@@ -36,7 +36,7 @@ pub fn expand<'a>(
     Ok(text)
 }
 
-/// The result is validated on its own, so it cannot alter the document around it.
+/// Validates the decoded JSON separately, so that it cannot alter the enclosing document.
 fn decode(
     encoded: &str,
     charset: Option<Charset>,

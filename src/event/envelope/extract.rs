@@ -12,7 +12,7 @@ use crate::event::payload::Payload;
 use crate::event::timestamp::read_time;
 use crate::event::zone::Zone;
 
-/// Marks the id of a message that arrived without one.
+/// Prefix of the id generated for a message without a `msgId`.
 pub const PLACEHOLDER_ID_PREFIX: &str = "no-msgId:";
 
 impl Settings {
@@ -169,7 +169,7 @@ fn text_of(selector: &Selector, scope: Scope<'_>) -> Result<String, Malformed> {
     };
     match &found.node {
         Node::String(text) => Ok(text.clone().into_owned()),
-        // A number with several spellings would give one event several ids.
+        // Accept only digits: 10, 10.0 and 1e1 would give one event three ids.
         Node::Number(digits) if digits.bytes().all(|digit| digit.is_ascii_digit()) => {
             Ok((*digits).to_owned())
         }
@@ -192,7 +192,7 @@ fn check_cloudevents(json: &Json<'_>) -> Result<(), Malformed> {
     }
 }
 
-/// Keys go into indexed text columns, and PostgreSQL's cannot hold NUL.
+/// Keys must fit an index and contain no NUL, which PostgreSQL rejects.
 pub(crate) fn check_key(what: &str, text: &str, max_bytes: usize) -> Result<(), Malformed> {
     if text.is_empty() {
         return Err(Malformed::new(format!("the {what} is empty")));

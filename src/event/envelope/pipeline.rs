@@ -1,5 +1,3 @@
-//! Runs the decoding steps that a queue's `envelope` configures.
-
 use std::borrow::Cow;
 
 use serde::Deserialize;
@@ -27,7 +25,7 @@ pub struct Envelope {
     settings: Settings,
     /// The zone to use if `envelope.time_zone` is not set.
     pub(crate) default_zone: Zone,
-    /// Types of which only the name is read.
+    /// Event types that are skipped without reading their id or payload.
     pub(crate) ignored_types: Vec<String>,
     pub(crate) decoder: Option<Decoder>,
 }
@@ -63,7 +61,6 @@ impl Content {
     }
 }
 
-/// The position of a part: its message, and its index and surroundings if it is an element.
 #[derive(Clone, Copy)]
 struct Origin<'a> {
     message_id: &'a str,
@@ -198,7 +195,7 @@ impl Envelope {
         split::split(settings, array, &text)
     }
 
-    /// A message whose enclosing fields alone give an ignored type needs no array.
+    /// Ignores the whole message if the fields outside its array name an ignored type.
     fn ignored_whole(&self, text: &str) -> Option<Part> {
         let message = json::parse(text).ok()?;
         let origin = Origin { message_id: "", element: Some((0, &message)) };
@@ -234,15 +231,15 @@ impl Envelope {
         self.settings.ids().any(|(_, id)| id.0.contains(&Selector::MessageId))
     }
 
-    /// A stand-in for a missing message id, from which no event id is ever made. It differs
-    /// between deliveries, so that messages with equal bodies are held separately.
+    /// A placeholder for a missing message id; never used in event ids. Each delivery gets its own,
+    /// so that messages with equal bodies are held separately.
     pub(crate) fn placeholder_id(body: &[u8], receipt_handle: &str) -> String {
         let delivery = Digest::of_bytes(&[receipt_handle.as_bytes(), &[0], body].concat());
         format!("{}{delivery}", extract::PLACEHOLDER_ID_PREFIX)
     }
 
-    /// The key under which copies share one row of `held_message`. It covers everything that an
-    /// event id can be made of. `stored` is the body, or an element's excerpt.
+    /// The key that deduplicates rows of `held_message`. It hashes every possible source of an
+    /// event id. `stored` is the body, or an element's excerpt.
     pub fn hold_key(&self, stored: &[u8], message_id: &str, index: Option<u32>) -> Digest {
         let uses_message_id = self.uses_message_id();
         let of_body = Digest::of_bytes(stored);
@@ -271,7 +268,7 @@ impl Envelope {
         self.settings.split.is_some()
     }
 
-    /// Whether decoding `body` takes little time: no step can expand it or run foreign code.
+    /// Whether `body` is cheap to decode: no step expands it or calls a custom decoder.
     pub fn is_plain(&self, body: &[u8]) -> bool {
         let has_steps = self.decoder.is_some() || !self.settings.decode.is_empty() || self.splits();
         !has_steps && (body.starts_with(b"{") || body.starts_with(b"eyJ"))

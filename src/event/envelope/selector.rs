@@ -1,5 +1,3 @@
-//! Where an envelope setting takes its value from.
-
 use std::fmt;
 
 use serde::{Deserialize, Deserializer, de};
@@ -8,7 +6,6 @@ use serde_json::Value;
 use crate::event::json::Json;
 use crate::event::pointer::{Pointer, PointerError};
 
-/// The data that an event is read from.
 #[derive(Clone, Copy)]
 pub struct Scope<'a> {
     /// The message, or one element of a split message.

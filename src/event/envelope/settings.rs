@@ -76,7 +76,6 @@ struct TypeTable {
     payload: Option<Field>,
 }
 
-/// Where the id, time and payload of an event are.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Layout {
     pub event_id: Selectors,
@@ -93,7 +92,7 @@ pub struct Settings {
     pub decode: Vec<Pointer>,
     /// The `decode` pointers that are applied before a message is split.
     pub decode_in_message: Vec<Pointer>,
-    /// The other `decode` pointers, relative to one event, so that a failure affects only it.
+    /// The `decode` pointers that are applied per event, so that a failure affects one event.
     pub decode_in_event: Vec<Pointer>,
     pub split: Option<Pointer>,
     pub event_type: Selectors,
@@ -162,7 +161,7 @@ impl Settings {
         self.by_type.get(event_type).unwrap_or(&self.default_layout)
     }
 
-    /// The default id, and each id that differs from it, with their keys.
+    /// The default `event_id` setting and its overrides, each with its configuration key.
     pub fn ids(&self) -> impl Iterator<Item = (String, &Selectors)> {
         let default = &self.default_layout.event_id;
         let own = self.by_type.iter().filter(move |(_, layout)| layout.event_id != *default);

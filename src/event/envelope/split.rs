@@ -15,7 +15,7 @@ const MAX_SPLIT_BYTES: usize = 8 << 20;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Element {
-    /// Its position in the array, from 0.
+    /// The zero-based array index.
     pub index: u32,
     pub(super) text: String,
     enclosing: Arc<Enclosing>,
@@ -106,7 +106,7 @@ fn check_total(bytes: usize) -> Result<(), Malformed> {
     Ok(())
 }
 
-/// `json` without the object fields that none of `paths` leads to.
+/// Serializes `json`, keeping only the object fields on `paths`.
 fn prune(json: &Json<'_>, paths: &[&[String]]) -> String {
     let members = match &json.node {
         Node::Object(members) if paths.iter().all(|path| !path.is_empty()) => members,
