@@ -123,25 +123,54 @@ pub enum Command<B> {
 #[derive(Debug)]
 pub enum Input<B> {
     /// A poll succeeded, possibly with no messages. `visibility` is derived from the messages.
-    Polled { queue: usize, messages: Vec<Message<B>>, visibility: Option<Duration> },
+    Polled {
+        queue: usize,
+        messages: Vec<Message<B>>,
+        visibility: Option<Duration>,
+    },
     /// Messages left unsettled by a restart or reload.
-    Recovered { messages: Vec<Message<B>> },
+    Recovered {
+        messages: Vec<Message<B>>,
+    },
     /// A poll failed. The queue must not be polled again for at least `wait`.
-    PollFailed { queue: usize, wait: Duration },
+    PollFailed {
+        queue: usize,
+        wait: Duration,
+    },
     /// A transaction finished. If a failure cannot be traced to one message, all unsettled messages
     /// have the same verdict.
-    BatchFinished { batch: u64, messages: Vec<(Message<B>, Verdict)> },
-    Deleted { queue: usize, count: usize },
+    BatchFinished {
+        batch: u64,
+        messages: Vec<(Message<B>, Verdict)>,
+    },
+    Deleted {
+        queue: usize,
+        count: usize,
+    },
     /// A delete failed. `abandoned` messages have unusable receipt handles; others are retried.
-    NotDeleted { queue: usize, abandoned: usize },
+    NotDeleted {
+        queue: usize,
+        abandoned: usize,
+    },
     /// `result` applies to all of the messages.
-    Held { messages: Vec<(Message<B>, HoldReason)>, result: Result<(), HoldError> },
+    Held {
+        messages: Vec<(Message<B>, HoldReason)>,
+        result: Result<(), HoldError>,
+    },
     /// `summary` is `None` if the database is unavailable.
-    Scanned { summary: Option<HeldSummary> },
+    Scanned {
+        summary: Option<HeldSummary>,
+    },
     /// `count` is the number requested. `messages` is `None` if the database is unavailable.
-    Leased { event_type: usize, count: usize, messages: Option<Vec<Message<B>>> },
+    Leased {
+        event_type: usize,
+        count: usize,
+        messages: Option<Vec<Message<B>>>,
+    },
     /// Stop polling, keep applying until `until`, then hold the remaining messages.
-    Drain { until: Instant },
+    Drain {
+        until: Instant,
+    },
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

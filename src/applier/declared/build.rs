@@ -133,9 +133,7 @@ fn array_name<'a>(
             && !METADATA_PARAMETERS.contains(name)
     };
     let name = text.strip_prefix(':').filter(is_field);
-    name.ok_or_else(|| {
-        "expected a parameter that names a payload array, such as \":items\"".into()
-    })
+    name.ok_or_else(|| "expected a parameter that names a payload array, such as \":items\"".into())
 }
 
 fn emits(

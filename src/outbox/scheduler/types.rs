@@ -62,16 +62,32 @@ pub enum Command<B> {
 #[derive(Debug)]
 pub enum Input<B> {
     /// This process committed these messages and holds their leases.
-    Committed { target: usize, messages: Vec<Message<B>> },
+    Committed {
+        target: usize,
+        messages: Vec<Message<B>>,
+    },
     /// This process committed messages without leasing them.
-    Written { target: usize },
+    Written {
+        target: usize,
+    },
     /// The targets with due messages, and the paused targets. `None` after a database error.
-    Scanned { found: Option<(Vec<usize>, Vec<usize>)> },
+    Scanned {
+        found: Option<(Vec<usize>, Vec<usize>)>,
+    },
     /// `None` after a database error.
-    Leased { target: usize, leased: Option<Leased<B>> },
-    Attempted { target: usize, messages: Vec<(Message<B>, Outcome)> },
+    Leased {
+        target: usize,
+        leased: Option<Leased<B>>,
+    },
+    Attempted {
+        target: usize,
+        messages: Vec<(Message<B>, Outcome)>,
+    },
     /// The row updates succeeded, or must all be repeated.
-    Settled { messages: Vec<(usize, Message<B>, Disposition)>, succeeded: bool },
+    Settled {
+        messages: Vec<(usize, Message<B>, Disposition)>,
+        succeeded: bool,
+    },
     /// Stop sending, and release the leases of waiting messages.
     Drain,
 }

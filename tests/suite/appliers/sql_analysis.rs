@@ -169,7 +169,10 @@ async fn a_hidden_procedure_body_is_reported_on_mysql() {
     project.database.batch(&format!("GRANT EXECUTE ON PROCEDURE award TO {}@'%'", url.username()));
     let (_, output, errors) =
         run(project.command_as(&user.url, &applier("CALL award()")).arg("check"));
-    assert_contains(&(output + &errors), &["`award`, which hapax could not read", "may not see"]);
+    assert_contains(
+        &(output + &errors),
+        &["`award`, which hapax could not read", "user lacks permission"],
+    );
 }
 
 #[actix::test]

@@ -126,7 +126,7 @@ fn other_shapes_get_a_working_envelope() {
     let cases: &[(&str, &[&str])] = &[
         (
             r#"{"id":3,"action":"add","data":{"points":5}}"#,
-            &["warning: the event id /id is a guess: it may identify a user"],
+            &["warning: the event id /id is a guess: the field may identify a user"],
         ),
         (
             r#"{"header":{"event_id":"a","event_type":"t","create_time":"1772321400000"},

@@ -18,6 +18,9 @@ pub async fn eventually(description: &str, mut condition: impl FnMut() -> bool) 
             start.elapsed() < DEADLINE,
             "timed out after {DEADLINE:?} waiting until {description}"
         );
-        tokio::time::sleep(Duration::from_millis(10)).await;
+        // Long waits poll less often, which leaves CPU time for the other tests.
+        let interval = start.elapsed() / 20;
+        tokio::time::sleep(interval.clamp(Duration::from_millis(10), Duration::from_millis(100)))
+            .await;
     }
 }

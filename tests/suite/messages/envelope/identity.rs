@@ -86,8 +86,8 @@ fn check_reports_settings_that_weaken_deduplication() {
             ("event_id = ['/a', '/b']", 0, "envelope.empty_id_parts"),
             ("ignore = ['/n']", 0, "uses the ignored field /n"),
             ("by_type.typo.payload = ''", 0, "no applier has the event type \"typo\""),
-            ("occurred_at = '/payload/a/at', ignore = ['/a']", 2, "covers occurred_at"),
-            ("include.at = '/occurred_at', ignore = ['/at']", 2, "covers occurred_at"),
+            ("occurred_at = '/payload/a/at', ignore = ['/a']", 2, "occurred_at is ignored"),
+            ("include.at = '/occurred_at', ignore = ['/at']", 2, "occurred_at is ignored"),
         ] {
             shop.configure(&(queue(envelope, "t", INSERT) + retention));
             let output = shop.hapax(code, &["check"]).await;
