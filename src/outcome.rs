@@ -133,6 +133,7 @@ impl HoldReason {
     }
 }
 
+/// When a held message is retried.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum NextTry {
     /// As soon as an instance can lease it.

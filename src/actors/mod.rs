@@ -29,6 +29,8 @@ mod unsettled;
 mod wiring;
 
 pub use purger::{Purge, Purged};
-pub use supervisor::{ActorState, ActorStatus, InjectedFault, SupervisorHandle};
+pub use supervisor::{ActorState, SupervisorHandle};
+#[cfg(feature = "internals")]
+pub use supervisor::{ActorStatus, InjectedFault};
 pub use unsettled::UnsettledMessages;
 pub use wiring::{ActorDependencies, Actors, RELAY_CONNECTIONS, StatusHandle};

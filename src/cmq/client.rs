@@ -164,6 +164,7 @@ impl Client {
     }
 
     /// ReceiveMessage: `None` if no message arrives within `polling_wait_seconds` (0 to 30).
+    #[cfg(feature = "internals")]
     pub async fn receive_message(
         &self,
         queue: &str,
@@ -195,6 +196,7 @@ impl Client {
         Ok(messages)
     }
 
+    #[cfg(feature = "internals")]
     pub async fn delete_message(&self, queue: &str, receipt_handle: &str) -> Result<(), CmqError> {
         let mut parameters = queue_parameters(queue);
         parameters.push("receiptHandle", receipt_handle);

@@ -28,7 +28,6 @@ pub fn is_valid_name(name: &str) -> bool {
         && name.chars().all(|c| c.is_ascii_alphanumeric() || c == '-' || c == '_')
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ApiErrorCode;
 
 impl ApiErrorCode {

@@ -63,6 +63,7 @@ struct Route {
     addr: Vec<String>,
 }
 
+#[cfg(feature = "internals")]
 pub fn done(bytes: &[u8]) -> Parsed<()> {
     head(bytes)?.success()
 }
@@ -77,6 +78,7 @@ pub fn sent_list(bytes: &[u8]) -> Parsed<Vec<String>> {
 }
 
 /// The message of ReceiveMessage, or `None` if the long poll timed out.
+#[cfg(feature = "internals")]
 pub fn received(bytes: &[u8]) -> Parsed<Option<Message>> {
     Ok(or_no_message(successful(bytes).map(Some))?.map(Message::identified))
 }

@@ -2,21 +2,18 @@
 //! the raw parameters sorted by name.
 
 use base64::prelude::{BASE64_STANDARD, Engine};
+use hmac::digest::KeyInit;
 use hmac::{Hmac, Mac};
-use serde::Deserialize;
 use subtle::ConstantTimeEq;
 
 use super::Parameters;
 
 /// The HMAC's hash. The wire names are `HmacSHA256` and `HmacSHA1`.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum SignatureMethod {
     /// HMAC-SHA256, hapax's default.
-    #[default]
-    #[serde(rename = "HmacSHA256")]
     HmacSha256,
     /// HMAC-SHA1, which a server also assumes when no method is named.
-    #[serde(rename = "HmacSHA1")]
     HmacSha1,
 }
 
@@ -38,20 +35,13 @@ impl SignatureMethod {
     }
 
     fn mac(self, key: &[u8], text: &[u8]) -> Vec<u8> {
-        const ANY_LENGTH: &str = "HMAC takes a key of any length";
+        fn mac<M: Mac + KeyInit>(key: &[u8], text: &[u8]) -> Vec<u8> {
+            let mac = <M as Mac>::new_from_slice(key).expect("HMAC takes a key of any length");
+            mac.chain_update(text).finalize().into_bytes().to_vec()
+        }
         match self {
-            Self::HmacSha256 => Hmac::<sha2::Sha256>::new_from_slice(key)
-                .expect(ANY_LENGTH)
-                .chain_update(text)
-                .finalize()
-                .into_bytes()
-                .to_vec(),
-            Self::HmacSha1 => Hmac::<sha1::Sha1>::new_from_slice(key)
-                .expect(ANY_LENGTH)
-                .chain_update(text)
-                .finalize()
-                .into_bytes()
-                .to_vec(),
+            Self::HmacSha256 => mac::<Hmac<sha2::Sha256>>(key, text),
+            Self::HmacSha1 => mac::<Hmac<sha1::Sha1>>(key, text),
         }
     }
 }
@@ -120,7 +110,7 @@ mod tests {
     use super::*;
     use std::collections::BTreeMap;
 
-    #[derive(Deserialize)]
+    #[derive(serde::Deserialize)]
     struct Vector {
         name: String,
         method: String,

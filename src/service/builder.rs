@@ -130,7 +130,6 @@ impl Service {
         }
     }
 
-    #[cfg(feature = "cli")]
     pub(crate) fn ops(&self, config: &Config, store: Store) -> Result<Operations, ServiceError> {
         Ok(Operations::new(&self.registry(config)?, config, store))
     }
@@ -191,7 +190,6 @@ impl Service {
     }
 
     /// Returns the names of the application's pending migrations. Blocks.
-    #[cfg(feature = "cli")]
     pub(crate) fn pending_migrations(&self, store: &Store) -> Vec<String> {
         let Some(migrations) = &self.migrations else { return Vec::new() };
         let pending = store

@@ -178,7 +178,6 @@ pub(crate) enum RetentionMode {
     /// Store the policy, which takes effect immediately.
     Commit,
     /// Check the policy and roll back.
-    #[cfg_attr(not(feature = "cli"), allow(dead_code, reason = "used only by the CLI"))]
     DryRun,
 }
 

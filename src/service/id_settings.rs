@@ -5,7 +5,6 @@ use crate::config::{Config, Problem, Queue};
 use crate::store::{Store, record_id_settings};
 
 /// The queues whose id settings differ from the recorded ones. Writes nothing.
-#[cfg(feature = "cli")]
 pub(crate) fn id_changes(store: &Store, config: &Config) -> Vec<Problem> {
     changes(config, |queue| {
         let read =

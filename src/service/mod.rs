@@ -9,13 +9,10 @@ mod running;
 mod startup;
 
 pub use builder::Service;
-#[cfg(feature = "cli")]
 pub(crate) use builder::unknown_types;
-#[cfg(feature = "cli")]
 pub(crate) use database::{
     RetentionMode, check_retention, server_warnings, unknown_queue_warning, unknown_target_warning,
 };
 pub use error::ServiceError;
-#[cfg(feature = "cli")]
 pub(crate) use id_settings::id_changes;
 pub use running::RunningService;

@@ -8,7 +8,6 @@ use super::backend::info::BackendInfo;
 use super::connection::{BACKENDS, DbConnection, SCHEMES};
 use crate::event::Zone;
 
-#[cfg(feature = "cli")]
 const LOCATION_PARAMETERS: [&str; 5] = ["host", "hostaddr", "options", "port", "unix_socket"];
 
 /// A validated database URL. `Display` and `Debug` omit the password.
@@ -95,7 +94,6 @@ impl DatabaseUrl {
     }
 
     /// Identifies the server, database and schema, regardless of credentials and other options.
-    #[cfg(feature = "cli")]
     pub(crate) fn location(&self) -> String {
         let Ok(mut url) = url::Url::parse(self.expose()) else { return self.connection_string() };
         _ = url.set_username("");

@@ -26,7 +26,6 @@ fn escape(text: &str, keep: &[char]) -> String {
     escaped
 }
 
-#[cfg(feature = "cli")]
 pub fn line(text: &str) -> String {
     escape(text, &[])
 }

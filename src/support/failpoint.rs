@@ -1,8 +1,6 @@
 //! Failpoints, at which a drill can block a thread or simulate a lost response. Only the hidden
 //! `drill-worker` subcommand can arm one; the configuration and the environment cannot.
 
-#![cfg_attr(not(feature = "cli"), allow(dead_code, reason = "only drills arm failpoints"))]
-
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;

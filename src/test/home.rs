@@ -69,7 +69,6 @@ pub fn in_any_order<E: AsRef<str>>(
 }
 
 /// Like [`Home::exactly_once`], but returns the failure report instead of panicking.
-#[cfg(feature = "cli")]
 pub(crate) fn drill(
     config: &Config,
     service: &Service,

@@ -40,7 +40,6 @@ mod tables;
 mod verdict;
 mod world;
 
-#[cfg(feature = "cli")]
 pub(crate) use home::drill;
 pub use home::{Home, configured, exactly_once, in_any_order, on, world};
 pub use verdict::Verdict;

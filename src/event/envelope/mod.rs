@@ -18,4 +18,6 @@ mod validate;
 pub use decoder::Decoder;
 pub(crate) use extract::check_key;
 pub use pipeline::{Content, Envelope, Part};
-pub use split::{Element, MAX_ELEMENTS};
+pub use split::Element;
+#[cfg(feature = "internals")]
+pub use split::MAX_ELEMENTS;

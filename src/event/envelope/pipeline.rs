@@ -161,9 +161,6 @@ impl Envelope {
     }
 
     /// The JSON text of a message after all decoding steps, before it is split.
-    ///
-    /// # Errors
-    /// The body cannot be decoded.
     pub fn document<'a>(&self, body: &'a [u8]) -> Result<Cow<'a, str>, Malformed> {
         let text = embedded::expand(
             self.to_json(body)?,

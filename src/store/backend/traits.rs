@@ -163,7 +163,6 @@ pub trait ServerOps {
     fn warnings(&mut self) -> QueryResult<Vec<String>>;
 
     /// Advice about likely mistakes in the user's schema or server tuning.
-    #[cfg_attr(not(feature = "cli"), allow(dead_code, reason = "only `check` reports them"))]
     fn notes(&mut self) -> QueryResult<Vec<String>> {
         Ok(Vec::new())
     }
