@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
+use super::routes::Routes;
 use crate::cmq;
 use crate::config::Queue;
 use crate::event::{Content, DecodedEvent, Element, Part};
@@ -141,11 +142,17 @@ impl Delivery {
     pub fn into_message(
         self,
         source: Source,
-        event_type: EventType,
+        routes: &Routes,
         deliveries: u32,
         visible_after: Duration,
     ) -> Message<Self> {
+        let (event_type, position) = match &self.event {
+            Ok(event) => routes.route(event),
+            Err(_) if self.is_ignored => (EventType::Ignored, None),
+            Err(_) => (EventType::Malformed, None),
+        };
         Message {
+            position,
             source,
             event_type,
             event_hash: self.event.as_ref().map_or(0, |event| hash(&event.id)),

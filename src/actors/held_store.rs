@@ -5,20 +5,21 @@ use std::time::Duration;
 
 use actix::prelude::*;
 use chrono::{NaiveDateTime, TimeDelta, Utc};
-use diesel::result::QueryResult;
 use tokio::time::Instant;
 
 use super::delivery::Delivery;
+use super::held_rows::{HoldWriter, report};
 use super::messages::Completion;
+use super::routes::Routes;
 use crate::config::{Held, Queue};
-use crate::executor::claim_in_doubt;
-use crate::outcome::{HoldReason, NextTry};
-use crate::scheduler::{EventType, HeldSummary, HoldError, Input, Message, SCAN_TIMEOUT, Source};
+use crate::event::OrderingKey;
+use crate::outcome::HoldReason;
+use crate::scheduler::{HeldSummary, HoldError, Input, Message, SCAN_TIMEOUT, Source, Wake};
 use crate::store::{
-    DbConnection, ErrorClass, HeldCause, HeldMessage, HeldScan, HeldUpdate, NewHeldMessage, Store,
-    TransactionError, TxContext, hold_messages, lease_due_held, scan_held, update_held,
+    DbConnection, ErrorClass, HeldMessage, HeldScan, KeyLease, Store, TransactionError, TxContext,
+    keys_with_retries, lease_by_key, lease_due_held, scan_held, wake_keys,
 };
-use crate::support::backoff::{Backoff, Jitter};
+use crate::support::backoff::Jitter;
 use crate::support::sync::lock;
 use crate::telemetry::{Observation, Observer};
 
@@ -29,6 +30,7 @@ pub struct HeldStore {
     pub queues: Vec<Arc<Queue>>,
     /// The event types that have an applier in this process, by index.
     pub event_types: Vec<String>,
+    pub routes: Arc<Routes>,
     pub settings: Held,
     pub last_summary: LastSummary,
     pub router: Recipient<Completion>,
@@ -49,7 +51,9 @@ impl HeldStore {
                     *reason = HoldReason::GivenUp;
                 }
             }
-            let (result, error_message) = match this.write(&messages) {
+            let Self { consumer, store, settings, .. } = this;
+            let writer = HoldWriter { consumer, store, settings, jitter: Jitter::random() };
+            let (result, error_message) = match writer.write(&messages) {
                 Ok(()) => {
                     messages.iter().for_each(|held| report(&this.observer, held));
                     (Ok(()), String::new())
@@ -94,129 +98,27 @@ impl HeldStore {
         });
     }
 
+    /// Completed by [`Input::Woken`].
+    pub fn wake(self: &Arc<Self>, wake: Wake) {
+        self.spawn(move |this| {
+            let (messages, remaining, error_message) = match this.wake_and_lease(&wake) {
+                Ok((messages, remaining)) => (Some(messages), remaining, String::new()),
+                Err(error) => {
+                    tracing::debug!(%error, "cannot wake held events; they keep their backoff");
+                    (empty_unless_outage(&error), Vec::new(), error.to_string())
+                }
+            };
+            Completion::new(Input::Woken { wake, messages, remaining }, error_message)
+        });
+    }
+
     fn spawn(self: &Arc<Self>, work: impl FnOnce(&Self) -> Completion + Send + 'static) {
         let this = self.clone();
         tokio::task::spawn_blocking(move || this.router.do_send(work(&this)));
     }
 
-    fn write(&self, messages: &[(Message<Delivery>, HoldReason)]) -> Result<(), TransactionError> {
-        let (held, new): (Vec<_>, Vec<_>) =
-            messages.iter().partition(|(message, _)| message.body.held.is_some());
-        // Updates and inserts each lock cause counters in sorted order. Combining them in one
-        // transaction would break that order and could deadlock.
-        if !held.is_empty() {
-            self.store.transact_here(|tx| {
-                let now = tx.backend().now()?;
-                self.write_in_doubt_claims(tx, held.iter().copied(), now)?;
-                let updates = held.iter().filter_map(|(message, reason)| {
-                    Some(self.update(message, message.body.held.as_deref()?, *reason, now))
-                });
-                update_held(tx, &self.consumer, &updates.collect::<Vec<_>>())
-            })?;
-        }
-        if new.is_empty() {
-            return Ok(());
-        }
-        self.store.transact_here(|tx| {
-            let now = tx.backend().now()?;
-            self.write_in_doubt_claims(tx, new.iter().copied(), now)?;
-            let rows = new.iter().map(|(message, reason)| self.row(message, *reason, now));
-            hold_messages(tx, &self.consumer, rows.collect())
-        })
-    }
-
-    fn write_in_doubt_claims<'a>(
-        &self,
-        tx: &mut DbConnection,
-        messages: impl Iterator<Item = &'a (Message<Delivery>, HoldReason)>,
-        now: NaiveDateTime,
-    ) -> QueryResult<()> {
-        for (message, _) in messages.filter(|(_, reason)| *reason == HoldReason::Unclear) {
-            let Delivery { event, message, .. } = &message.body;
-            if let Ok(event) = event {
-                claim_in_doubt(tx, &self.consumer, event, &message.msg_id, now)?;
-            }
-        }
-        Ok(())
-    }
-
     fn queue_names(&self) -> Vec<&str> {
         self.queues.iter().map(|queue| queue.name.as_str()).collect()
-    }
-
-    fn row(
-        &self,
-        message: &Message<Delivery>,
-        reason: HoldReason,
-        now: NaiveDateTime,
-    ) -> NewHeldMessage {
-        let Message { body: delivery, deliveries, has_failed, is_in_doubt, .. } = message;
-        let event = delivery.event.as_ref().ok();
-        let failing_since = has_failed.then_some(now);
-        let (body, index) = (delivery.stored_body().into_owned(), delivery.element_index());
-        let hold_key = delivery.queue.envelope.hold_key(&body, &delivery.message.msg_id, index);
-        NewHeldMessage {
-            consumer: self.consumer.clone(),
-            queue: delivery.queue.name.clone(),
-            hold_key: hold_key.0.to_vec(),
-            element: index.map(u32::cast_signed),
-            message_id: delivery.message.msg_id.clone(),
-            event_id: event.map(|event| event.id.clone()),
-            event_type: event.map(|event| event.event_type.clone()),
-            reason: stored_reason(*is_in_doubt, reason).as_str(),
-            detail: detail(delivery, reason),
-            body,
-            enqueued_at: delivery.message.enqueued_at(),
-            first_held_at: now,
-            last_held_at: now,
-            tries: i32::try_from(*deliveries).unwrap_or(i32::MAX),
-            next_try: self.next_try(reason, failing_since, now),
-            failing_since,
-            copies: 1,
-            cause: 0,
-        }
-    }
-
-    fn update<'a>(
-        &self,
-        message: &'a Message<Delivery>,
-        row: &'a HeldMessage,
-        reason: HoldReason,
-        now: NaiveDateTime,
-    ) -> HeldUpdate<'a> {
-        let failing_since = row.failing_since.or(message.has_failed.then_some(now));
-        let event = message.body.event.as_ref().ok();
-        let stored_reason = stored_reason(message.is_in_doubt, reason);
-        let was_unclear = row.reason == HoldReason::Unclear.as_str();
-        let is_in_doubt =
-            reason == HoldReason::Unclear || stored_reason == HoldReason::Unclear && !was_unclear;
-        HeldUpdate {
-            message: row,
-            event: event.map(|event| (event.id.as_str(), event.event_type.as_str())),
-            reason: stored_reason,
-            detail: &message.body.detail,
-            tries: i32::try_from(message.deliveries).unwrap_or(i32::MAX),
-            next_try: self.next_try(reason, failing_since, now),
-            failing_since,
-            in_doubt_since: is_in_doubt.then_some(now),
-        }
-    }
-
-    fn next_try(
-        &self,
-        reason: HoldReason,
-        failing_since: Option<NaiveDateTime>,
-        now: NaiveDateTime,
-    ) -> Option<NaiveDateTime> {
-        match reason.next_try() {
-            NextTry::AtOnce => Some(now),
-            NextTry::ByPerson => None,
-            NextTry::AfterPause => {
-                let failing_for = failing_since.and_then(|since| (now - since).to_std().ok());
-                let delay = retry_delay(&self.settings, failing_for.unwrap_or_default());
-                Some(now + TimeDelta::from_std(delay).unwrap_or_default())
-            }
-        }
     }
 
     /// Skips rows from queues that are not configured in this instance.
@@ -233,6 +135,47 @@ impl HeldStore {
             let rows = lease_due_held(tx, &self.consumer, name, &self.queue_names(), count, lease)?;
             Ok((tx.backend().now()?, rows))
         })?;
+        Ok(self.messages(rows, now, lease))
+    }
+
+    /// Returns the leased messages, and the keys that may have more due rows.
+    fn wake_and_lease(
+        &self,
+        wake: &Wake,
+    ) -> Result<(Vec<Message<Delivery>>, Vec<OrderingKey>), TransactionError> {
+        let Self { store, consumer, .. } = self;
+        let mut keys = Vec::new();
+        if !wake.committed.is_empty() {
+            // When events arrive in order, nothing is held and this is the only query.
+            keys = store.read_here(|tx| keys_with_retries(tx, consumer, &wake.committed))?;
+        }
+        if !keys.is_empty() {
+            store.transact_here(|tx| wake_keys(tx, consumer, &keys))?;
+        }
+        keys.extend_from_slice(&wake.rechecks);
+        if keys.is_empty() || wake.count == 0 {
+            return Ok((Vec::new(), keys));
+        }
+        let request = KeyLease {
+            keys: &keys,
+            event_types: &self.routes.ordered_types(&wake.suspended_types),
+            queues: &self.queue_names(),
+            limit: wake.count as i64,
+            lease: TimeDelta::from_std(wake.lease).unwrap_or_default(),
+        };
+        let (rows, now) = store
+            .transact_here(|tx| Ok((lease_by_key(tx, consumer, &request)?, tx.backend().now()?)))?;
+        let last = rows.iter().filter_map(|row| row.ordering_key.as_deref()).max();
+        keys.retain(|key| rows.len() == wake.count && Some(&**key) >= last);
+        Ok((self.messages(rows, now, wake.lease), keys))
+    }
+
+    fn messages(
+        &self,
+        rows: Vec<HeldMessage>,
+        now: NaiveDateTime,
+        lease: Duration,
+    ) -> Vec<Message<Delivery>> {
         let received_at = Instant::now();
         // Use the earlier of database and local time: a fast clock would end retries early.
         let now = now.min(Utc::now().naive_utc());
@@ -245,19 +188,11 @@ impl HeldStore {
                 received_at + left
             });
             let delivery = Delivery::leased(queue, row, received_at, retry_deadline);
-            let event_type = match &delivery.event {
-                // May differ from the requested type if the envelope settings have changed.
-                Ok(event) => {
-                    let number = self.event_types.iter().position(|name| *name == event.event_type);
-                    number.map_or(EventType::Unknown, EventType::Known)
-                }
-                Err(_) => EventType::Malformed,
-            };
             let message =
-                delivery.into_message(Source::Table, event_type, tries.unsigned_abs(), lease);
+                delivery.into_message(Source::Table, &self.routes, tries.unsigned_abs(), lease);
             Some(Message { has_failed: failing_since.is_some(), ..message })
         };
-        Ok(rows.into_iter().filter_map(message).collect())
+        rows.into_iter().filter_map(message).collect()
     }
 
     fn query_due(&self, is_probe: bool) -> Result<HeldScan, TransactionError> {
@@ -275,21 +210,19 @@ impl HeldStore {
         })
     }
 
-    fn summarize(&self, due: &HeldScan) -> HeldSummary {
-        let is_held = |name: &str| {
-            let has_type = |cause: &HeldCause| cause.event_type.as_deref() == Some(name);
-            due.causes.iter().any(|cause| has_type(cause) && cause.goes_on())
-        };
-        let is_paused = |subject: String| due.paused.contains(&subject);
-        let (queues, types) = (self.queue_names(), self.event_types.iter().map(String::as_str));
-        let types: Vec<&str> = types.collect();
-        let bytes: i64 = due.causes.iter().map(|cause| cause.bytes).sum();
+    fn summarize(&self, scan: &HeldScan) -> HeldSummary {
+        let retrying = scan.causes.iter().filter(|cause| cause.goes_on());
+        let paused =
+            |kind: &'static str| scan.paused.iter().filter_map(move |it| it.strip_prefix(kind));
+        let is_paused =
+            |index: &usize| paused("queue/").any(|name| name == self.queues[*index].name);
+        let bytes: i64 = scan.causes.iter().map(|cause| cause.bytes).sum();
         HeldSummary {
-            due: indexes_where(&types, |name| due.event_types.iter().any(|due| due == name)),
-            held: indexes_where(&types, is_held),
+            due: self.routes.indexes(scan.event_types.iter().map(String::as_str)),
+            held: self.routes.indexes(retrying.filter_map(|cause| cause.event_type.as_deref())),
             bytes: bytes.try_into().unwrap_or(0),
-            paused_types: indexes_where(&types, |name| is_paused(format!("type/{name}"))),
-            paused_queues: indexes_where(&queues, |name| is_paused(format!("queue/{name}"))),
+            paused_types: self.routes.indexes(paused("type/")),
+            paused_queues: (0..self.queues.len()).filter(is_paused).collect(),
         }
     }
 }
@@ -314,83 +247,5 @@ fn empty_unless_outage<T: Default>(error: &TransactionError) -> Option<T> {
             Some(T::default())
         }
         _ => None,
-    }
-}
-
-fn indexes_where(names: &[&str], matches: impl Fn(&str) -> bool) -> Vec<usize> {
-    let names = names.iter().enumerate();
-    names.filter(|(_, name)| matches(name)).map(|(number, _)| number).collect()
-}
-
-/// Waiting about as long as the event has been failing doubles the delay with each attempt.
-fn retry_delay(settings: &Held, failing_for: Duration) -> Duration {
-    let backoff = Backoff::new(settings.first_pause, settings.longest_pause);
-    // Clamp again so that jitter never goes below the configured minimum.
-    backoff.clamp(Jitter::random().apply(backoff.clamp(failing_for)))
-}
-
-/// Stores an in-doubt message as `unclear`, so a retry does not take its claim as proof of success.
-fn stored_reason(is_in_doubt: bool, reason: HoldReason) -> HoldReason {
-    use HoldReason::{Conflict, PastHorizon, Rejected};
-    match reason {
-        Conflict | PastHorizon | Rejected => reason,
-        _ if is_in_doubt => HoldReason::Unclear,
-        _ => reason,
-    }
-}
-
-fn detail(delivery: &Delivery, reason: HoldReason) -> String {
-    let fallback = match reason {
-        _ if !delivery.detail.is_empty() => return delivery.detail.clone(),
-        HoldReason::UnknownType => {
-            let event_type = delivery.event.as_ref().map(|event| event.event_type.as_str());
-            return format!(
-                "no applier here for the event type {:?}",
-                event_type.unwrap_or_default()
-            );
-        }
-        HoldReason::TypeClosed => {
-            "not attempted: the event type is suspended after repeated failures"
-        }
-        HoldReason::Paused => "not attempted: the event type is paused; see `hapax pause`",
-        HoldReason::Crowded => {
-            "not attempted: events of this type arrive faster than they are applied"
-        }
-        HoldReason::Suspect => "delivered repeatedly with no outcome; it may be crashing hapax",
-        HoldReason::Drained => "the service shut down before the event was applied",
-        HoldReason::Failing => "the transaction hung; add timeouts to the applier's blocking calls",
-        _ => "",
-    };
-    fallback.to_owned()
-}
-
-fn report(observer: &Observer, (message, reason): &(Message<Delivery>, HoldReason)) {
-    let delivery = &message.body;
-    let (queue, message_id) = (delivery.queue.name.as_str(), delivery.message.msg_id.as_str());
-    let event_id = delivery.event.as_ref().ok().map(|event| event.id.as_str());
-    let is_dead_letter = reason.is_for_a_person();
-    let (reason, detail) = (stored_reason(message.is_in_doubt, *reason), detail(delivery, *reason));
-    if is_dead_letter {
-        tracing::warn!(queue, message_id, event_id, reason = reason.as_str(), detail, "held");
-    } else {
-        tracing::debug!(queue, message_id, event_id, reason = reason.as_str(), detail, "held");
-    }
-    let detail = detail.as_str();
-    match delivery.held {
-        None => observer(&Observation::Held { queue, message_id, reason, detail }),
-        Some(_) => observer(&Observation::HeldAgain { queue, message_id, reason, detail }),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn retry_delay_grows_with_the_time_since_the_first_failure() {
-        for (failing_for, delay) in [(0, 1), (1, 1), (10, 10), (100, 100), (86_400, 600)] {
-            let found = retry_delay(&Held::default(), Duration::from_secs(failing_for));
-            assert!(((delay * 4 / 5).max(1)..=delay).contains(&found.as_secs()), "{found:?}");
-        }
     }
 }

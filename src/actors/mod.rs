@@ -22,8 +22,10 @@ mod relay;
 // Supporting code.
 mod delivery;
 mod health;
+mod held_rows;
 mod held_store;
 mod messages;
+mod routes;
 mod supervisor;
 mod unsettled;
 mod wiring;

@@ -1,6 +1,5 @@
 //! The Receiver polls one queue at the Router's request and decodes the messages.
 
-use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,11 +8,12 @@ use tokio::time::Instant;
 
 use super::delivery::Delivery;
 use super::messages::{Completion, Poll};
+use super::routes::Routes;
 use super::unsettled::UnsettledMessages;
 use crate::cmq::{self, Client, CmqError, MAX_BATCH_MESSAGES};
 use crate::config::Queue;
 use crate::event::Envelope;
-use crate::scheduler::{EventType, Input, Message, Source};
+use crate::scheduler::{Input, Message, Source};
 use crate::telemetry::{Observation, Observer};
 
 /// Larger responses are decoded on a blocking thread, to keep the actor thread responsive.
@@ -39,8 +39,7 @@ pub type OnEmpty = Arc<dyn Fn(&str) + Send + Sync>;
 
 /// Turns received messages into the scheduler's input.
 pub struct Decoder {
-    /// The index of each event type that has an applier in this process.
-    pub known: HashMap<String, usize>,
+    pub routes: Arc<Routes>,
     pub on_empty: OnEmpty,
 }
 
@@ -60,23 +59,10 @@ impl Decoder {
                 .filter(|count| (1..=MAX_DELIVERIES).contains(count))
                 .unwrap_or(1);
             for delivery in Delivery::received(queue, message, received_at, &*self.on_empty) {
-                let event_type = self.type_of(&delivery);
-                events.push(delivery.into_message(source, event_type, deliveries, visibility));
+                events.push(delivery.into_message(source, &self.routes, deliveries, visibility));
             }
         }
         events
-    }
-
-    fn type_of(&self, delivery: &Delivery) -> EventType {
-        match &delivery.event {
-            Ok(event) => self
-                .known
-                .get(&event.event_type)
-                .copied()
-                .map_or(EventType::Unknown, EventType::Known),
-            Err(_) if delivery.is_ignored => EventType::Ignored,
-            Err(_) => EventType::Malformed,
-        }
     }
 }
 

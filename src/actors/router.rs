@@ -66,6 +66,7 @@ impl Router {
                 self.workers.ackers[queue].do_send(Delete(messages));
             }
             Command::Hold { messages } => self.workers.held_store.hold(messages),
+            Command::WakeHeld(wake) => self.workers.held_store.wake(wake),
             Command::ScanHeld => self.workers.held_store.scan(self.scheduler.is_down()),
             Command::LeaseHeld { event_type, count, lease } => {
                 self.workers.held_store.lease(event_type, count, lease);

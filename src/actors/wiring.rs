@@ -13,6 +13,7 @@ use super::purger::{Purge, Purger};
 use super::receiver::{DEFAULT_VISIBILITY, Decoder, OnEmpty, Receiver};
 use super::relay::{Committed, Finish, OutboxTable, Relay};
 use super::router::{Router, Workers};
+use super::routes::Routes;
 use super::supervisor::{ActorGroup, Supervisor, SupervisorHandle};
 use super::unsettled::UnsettledMessages;
 use crate::applier::Registry;
@@ -158,8 +159,8 @@ fn start_actors(
     let ActorDependencies { config, registry, clients, observer, received, .. } = deps;
     let event_types = registry.event_types();
     let queues: Vec<Arc<Queue>> = config.queues_for(registry).into_iter().map(Arc::new).collect();
-    let indexes = event_types.iter().cloned().enumerate().map(|(index, name)| (name, index));
-    let decoder = Arc::new(Decoder { known: indexes.collect(), on_empty: deps.on_empty.clone() });
+    let routes = Arc::new(Routes::new(registry));
+    let decoder = Arc::new(Decoder { routes: routes.clone(), on_empty: deps.on_empty.clone() });
     let now = Instant::now();
     let names: Vec<&str> = queues.iter().map(|queue| queue.name.as_str()).collect();
     let messages = received.count_excluding(&names);
@@ -199,6 +200,7 @@ fn start_actors(
             store: store.clone(),
             queues: queues.clone(),
             event_types,
+            routes,
             settings: config.held.clone(),
             last_summary,
             router: router.clone(),

@@ -8,7 +8,7 @@ use crate::outbox::Emissions;
 use crate::store::Emission;
 
 /// The width of the outbox's ordering key column.
-const MAX_ORDERING_KEY_BYTES: usize = 255;
+pub(super) const MAX_ORDERING_KEY_BYTES: usize = 255;
 
 /// An event passed to an applier. It dereferences to its payload; use `event.payload.name` for a
 /// payload field that has the same name as a field of the event.

@@ -8,6 +8,7 @@ mod error;
 mod event;
 mod input;
 mod number;
+mod ordering;
 mod parameter;
 mod prepared;
 mod registry;

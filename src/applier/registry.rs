@@ -9,7 +9,9 @@ use serde::de::DeserializeOwned;
 use super::api::{Applier, Tx};
 use super::error::{Cause, Error};
 use super::event::{Event, RawEvent};
-use crate::event::Decoder;
+use super::ordering::OrderingRule;
+use crate::event::{DecodedEvent, Decoder, Position};
+use crate::outbox::Emissions;
 use crate::store::{BackendInfo, Connection, ErrorClass, Failure, NotCommitted};
 
 /// The object-safe interface of Rust and SQL appliers.
@@ -27,6 +29,49 @@ pub trait AnyApplier: Send + Sync {
     /// Applies a batch. Failures that can be attributed to specific events are returned in `Ok`;
     /// the caller must then roll back, and can retry the batch without those events.
     fn apply(&self, tx: &mut Tx, events: &[RawEvent<'_>]) -> Result<Vec<Failure>, Error>;
+
+    /// Like [`Self::apply`], without sorting the batch for locks.
+    fn apply_in_order(&self, tx: &mut Tx, events: &[RawEvent<'_>]) -> Result<Vec<Failure>, Error> {
+        self.apply(tx, events)
+    }
+
+    fn ordering(&self) -> Option<&OrderingRule> {
+        None
+    }
+
+    /// Returns `None` if the event has no valid ordering key. Applying the event reports the error.
+    fn position(&self, event: &DecodedEvent) -> Option<Position> {
+        let (rule, emissions) = (self.ordering()?, Emissions::default());
+        rule.position(&RawEvent::new(event, "", "", &emissions), &event.payload.fields()).ok()?
+    }
+}
+
+/// A Rust applier with an ordering key.
+struct Ordered(Arc<dyn AnyApplier>, OrderingRule);
+
+impl AnyApplier for Ordered {
+    fn database(&self) -> Option<&'static BackendInfo> {
+        self.0.database()
+    }
+
+    fn ordering(&self) -> Option<&OrderingRule> {
+        Some(&self.1)
+    }
+
+    fn apply(&self, tx: &mut Tx, events: &[RawEvent<'_>]) -> Result<Vec<Failure>, Error> {
+        let payloads: Vec<_> = events.iter().map(|event| event.payload.fields()).collect();
+        let keys = match self.1.keys(events, &payloads) {
+            Ok(keys) => keys,
+            Err(failures) => return Ok(failures),
+        };
+        // The sort is stable, so it orders the locks and keeps the order within each key.
+        let mut order: Vec<usize> = (0..events.len()).collect();
+        order.sort_by_key(|index| &keys[*index]);
+        let sorted: Vec<_> = order.iter().map(|index| events[*index]).collect();
+        let mut failures = self.0.apply_in_order(tx, &sorted)?;
+        failures.iter_mut().for_each(|failure| failure.event = order[failure.event]);
+        Ok(failures)
+    }
 }
 
 struct Typed<A, C>(A, PhantomData<fn(C)>);
@@ -37,6 +82,21 @@ impl<A: Applier<C>, C: Connection> AnyApplier for Typed<A, C> {
     }
 
     fn apply(&self, tx: &mut Tx, events: &[RawEvent<'_>]) -> Result<Vec<Failure>, Error> {
+        self.run(tx, events, true)
+    }
+
+    fn apply_in_order(&self, tx: &mut Tx, events: &[RawEvent<'_>]) -> Result<Vec<Failure>, Error> {
+        self.run(tx, events, false)
+    }
+}
+
+impl<A: Applier<C>, C: Connection> Typed<A, C> {
+    fn run(
+        &self,
+        tx: &mut Tx,
+        events: &[RawEvent<'_>],
+        sort_for_locks: bool,
+    ) -> Result<Vec<Failure>, Error> {
         let Self(applier, _) = self;
         let Some(tx) = C::within(tx) else {
             return Err(Error::retry("the applier is written for another database"));
@@ -57,7 +117,9 @@ impl<A: Applier<C>, C: Connection> AnyApplier for Typed<A, C> {
             return Ok(failures);
         }
         let text = |index: usize| events[index].payload.as_str();
-        parsed.sort_by_cached_key(|(index, event)| (applier.row(&event.payload), text(*index)));
+        if sort_for_locks {
+            parsed.sort_by_cached_key(|(index, event)| (applier.row(&event.payload), text(*index)));
+        }
         let (order, parsed): (Vec<usize>, Vec<Event<'_, A::Payload>>) = parsed.into_iter().unzip();
         let applied = match parsed.as_slice() {
             [event] => applier.apply(tx, event).map_err(|error| Error { event: Some(0), ..error }),
@@ -116,6 +178,20 @@ impl Registry {
 
     pub fn applier<C: Connection>(&mut self, event_type: &str, applier: impl Applier<C>) {
         self.insert(event_type, Arc::new(Typed(applier, PhantomData)));
+    }
+
+    /// Gives a registered applier an ordering key. The error has the setting and the reason.
+    pub fn order(
+        &mut self,
+        event_type: &str,
+        key: Option<&str>,
+        order_by: Option<&str>,
+    ) -> Result<(), (&'static str, &'static str)> {
+        let Some(rule) = OrderingRule::new(key, order_by, &BTreeMap::new())? else { return Ok(()) };
+        let unknown = ("ordering_key", "the program has no Rust applier for this event type");
+        let applier = self.appliers.get_mut(event_type).ok_or(unknown)?;
+        *applier = Arc::new(Ordered(applier.clone(), rule));
+        Ok(())
     }
 
     pub fn insert(&mut self, event_type: &str, applier: Arc<dyn AnyApplier>) {

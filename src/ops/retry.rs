@@ -3,7 +3,7 @@ use super::outcome::RetryOutcome;
 use crate::event::DecodedEvent;
 use crate::executor::{Candidate, HeldSource, apply_batch, claim_in_doubt};
 use crate::outcome::{HoldReason, Verdict};
-use crate::store::{DbConnection, HeldMessage, HeldUpdate, update_held};
+use crate::store::{DbConnection, HeldMessage, HeldUpdate, update_held, wake_keys};
 
 /// How many times to try recording an in-doubt event, not counting lock-conflict retries.
 const IN_DOUBT_WRITE_ATTEMPTS: usize = 3;
@@ -40,6 +40,14 @@ impl Operations {
         let reason = match verdict {
             Verdict::Applied => {
                 self.recheck_duplicates(&event, false);
+                let payload = correction.map_or(&event.payload, |it| it.payload).clone();
+                if let Some(position) =
+                    executor.applier.position(&DecodedEvent { payload, ..event })
+                {
+                    // If this fails, the successors are still retried after their backoff.
+                    let keys = [position.key];
+                    _ = self.store.transact_here(|tx| wake_keys(tx, &self.consumer, &keys));
+                }
                 return Ok(RetryOutcome::Applied);
             }
             Verdict::Duplicate => {

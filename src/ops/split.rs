@@ -98,6 +98,8 @@ impl Operations {
             failing_since: None,
             copies: whole.copies,
             cause: 0,
+            ordering_key: None,
+            order_rank: None,
         })
     }
 

@@ -3,8 +3,9 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
+use super::fair_queue::remove_where;
 use super::state::Scheduler;
-use super::type_queue::{TypeQueue, remove_where};
+use super::type_index::MANY_TYPES;
 use super::types::{EventType, Message, Source};
 use crate::outcome::{HoldReason, SUSPECT_DELIVERIES};
 
@@ -38,11 +39,32 @@ impl<B: Clone> Scheduler<B> {
             return;
         }
         self.in_flight_ids.insert(message.event_hash, VecDeque::new());
-        let is_suspect = message.deliveries >= SUSPECT_DELIVERIES;
-        if is_suspect || message.has_failed {
-            self.types[event_type].push_group(vec![message], self.now);
+        if let Some(message) = self.lanes.enter(message) {
+            self.enqueue(message, event_type);
+        }
+    }
+
+    fn enqueue(&mut self, message: Message<B>, event_type: usize) {
+        let type_queue = &mut self.types[event_type];
+        type_queue.is_ordered |= message.position.is_some();
+        if message.runs_alone() {
+            type_queue.push_group(vec![message], self.now);
         } else {
-            self.types[event_type].waiting.push_back(message);
+            type_queue.waiting.push_back(message);
+        }
+        self.index.update(event_type, type_queue);
+    }
+
+    /// Queues the next event of each ordering key that has none active.
+    pub(super) fn advance_lanes(&mut self) {
+        while let Some(head) = self.lanes.next_head() {
+            let EventType::Known(event_type) = head.event_type else {
+                unreachable!("only events with an applier enter a lane")
+            };
+            match self.reason_to_hold(&head, event_type) {
+                Some(reason) => self.hold(head, reason),
+                None => self.enqueue(head, event_type),
+            }
         }
     }
 
@@ -69,7 +91,9 @@ impl<B: Clone> Scheduler<B> {
     }
 
     /// Marks the event ID as no longer in flight, and admits the next waiting duplicate.
-    pub(super) fn release(&mut self, event_hash: u64) {
+    pub(super) fn release(&mut self, message: &Message<B>) {
+        self.lanes.leave(message);
+        let event_hash = message.event_hash;
         let mut copies = self.in_flight_ids.remove(&event_hash).unwrap_or_default();
         while let Some(next) = copies.pop_front() {
             self.admit(next);
@@ -103,11 +127,16 @@ impl<B: Clone> Scheduler<B> {
         let behind = self.in_flight_ids.get_mut(&message.event_hash);
         let same = behind.map(|behind| remove_where(behind, |copy| copy.is_same(message)));
         same.into_iter().flatten().for_each(|copy| self.settle(copy));
-        self.release(message.event_hash);
+        self.release(message);
     }
 
     /// Settles an applied or duplicate message.
     pub(super) fn finish(&mut self, message: Message<B>) {
+        self.lanes.leave(&message);
+        // A duplicate also wakes its key: the process that applied it may have crashed first.
+        if let Some(key) = message.key() {
+            self.wakeups.on_commit(key);
+        }
         self.progress_at = self.now;
         // The remaining copies only need a duplicate check, so they can run concurrently.
         for copy in self.in_flight_ids.remove(&message.event_hash).unwrap_or_default() {
@@ -124,7 +153,7 @@ impl<B: Clone> Scheduler<B> {
         }
         // Copies of an in-doubt event must wait until its state is stored.
         if reason != HoldReason::Unclear {
-            self.release(message.event_hash);
+            self.release(&message);
         }
         self.hold_buffer.push(message, reason, self.now);
     }
@@ -142,17 +171,29 @@ impl<B: Clone> Scheduler<B> {
         waiting.into_iter().for_each(|message| self.hold(message, reason));
     }
 
+    /// Checks for overflow after an input. With many busy types, the check is left to the next tick.
+    pub(super) fn spill_overflow_if_cheap(&mut self) {
+        if self.index.with_work.len() <= MANY_TYPES {
+            self.spill_overflow();
+        }
+    }
+
     /// Holds the newest messages of the most loaded type until the rest can be applied in time.
+    /// Ordered types are exempt, because later events of a key would overtake the held ones.
     pub(super) fn spill_overflow(&mut self) {
         let capacity =
             self.shortest_visibility() / MAX_WAIT_DIVISOR * self.settings.connections as u32;
         let (now, responsive_at) = (self.now, self.database.responsive_at());
-        let load = |t: &TypeQueue<B>| t.load(responsive_at, now);
-        while self.types.iter().map(load).sum::<Duration>() > capacity {
-            let longest = self.types.iter_mut().max_by_key(|t| load(t));
-            let newest = longest.and_then(|t| t.waiting.pop_back());
+        loop {
+            let types = self.index.with_work.iter().filter(|index| !self.types[**index].is_ordered);
+            let loads = types.map(|&index| (self.types[index].load(responsive_at, now), index));
+            if loads.clone().map(|(load, _)| load).sum::<Duration>() <= capacity {
+                return;
+            }
+            let newest =
+                loads.max().and_then(|(_, index)| self.types[index].waiting.pop_overflow());
             let newest = newest.expect("a type with load has waiting messages");
-            self.release(newest.event_hash);
+            self.release(&newest);
             self.spill(newest);
         }
     }

@@ -2,12 +2,45 @@
 
 use std::time::Duration;
 
+use super::types::Message;
+
 /// Long enough to amortize the transaction overhead, short enough to keep latency low.
 pub const TARGET_BATCH_TIME: Duration = Duration::from_millis(100);
 /// Larger batches gain almost no throughput.
 pub const MAX_BATCH_EVENTS: usize = 256;
 /// Enough samples to ignore the first transactions of a process, which are unusually slow.
 const COST_SAMPLES: usize = 8;
+
+/// A batch of one event may exceed this limit.
+const MAX_BATCH_BYTES: usize = 4 << 20;
+/// A failed batch is split into this many parts.
+pub const SPLIT_FACTOR: usize = 4;
+
+/// Collects messages up to the limits of one batch.
+pub struct BatchBuilder<B> {
+    pub messages: Vec<Message<B>>,
+    bytes: usize,
+    max_len: usize,
+}
+
+impl<B> BatchBuilder<B> {
+    pub fn new(max_len: usize) -> Self {
+        Self { messages: Vec::new(), bytes: 0, max_len }
+    }
+
+    pub fn is_full(&self) -> bool {
+        self.messages.len() >= self.max_len
+    }
+
+    pub fn fits(&self, message: &Message<B>) -> bool {
+        self.messages.is_empty() || !self.is_full() && self.bytes + message.bytes <= MAX_BATCH_BYTES
+    }
+
+    pub fn push(&mut self, message: Message<B>) {
+        self.bytes += message.bytes;
+        self.messages.push(message);
+    }
+}
 
 pub struct BatchSizer {
     size: usize,
@@ -30,7 +63,9 @@ impl BatchSizer {
         self.costs.into_iter().min().unwrap_or_default()
     }
 
-    pub fn record(&mut self, events: usize, took: Duration) {
+    /// With `grow_fast`, the size may more than double. Hundreds of busy types would otherwise spend
+    /// most of their transactions on warming up.
+    pub fn record(&mut self, events: usize, took: Duration, grow_fast: bool) {
         let is_measurable = took >= TARGET_BATCH_TIME / 2;
         self.costs.rotate_left(1);
         self.costs[COST_SAMPLES - 1] =
@@ -40,6 +75,7 @@ impl BatchSizer {
         let ideal =
             events as f64 * TARGET_BATCH_TIME.as_secs_f64() / took.as_secs_f64().max(f64::EPSILON);
         let min_size = if is_measurable { 1 } else { self.size };
-        self.size = (ideal as usize).min(self.max_size).clamp(min_size, self.size * 2);
+        let max_size = if grow_fast { self.max_size } else { self.size * 2 };
+        self.size = (ideal as usize).min(self.max_size).clamp(min_size, max_size);
     }
 }

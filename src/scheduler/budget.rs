@@ -43,6 +43,16 @@ impl MemoryBudget {
         (self.max_messages / SHARES).min(fitting).max(1)
     }
 
+    /// How many rows a wakeup may lease: half of the reserved share, or fewer if memory is short.
+    pub fn wake_size(&self) -> usize {
+        let sizes = [2, 8].map(|divisor| self.max_lease_size().div_ceil(divisor));
+        sizes.into_iter().find(|count| self.fits(*count, SHARES)).unwrap_or(0)
+    }
+
+    pub fn can_poll_from_reserve(&self) -> bool {
+        self.fits(self.poll_size(), SHARES)
+    }
+
     pub fn can_poll(&self) -> bool {
         self.fits(self.poll_size(), SHARES - 1)
     }

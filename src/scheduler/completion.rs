@@ -2,8 +2,10 @@
 
 use std::time::{Duration, Instant};
 
+use super::failures::SLOW_TRANSACTION;
 use super::state::Scheduler;
-use super::types::{HeldSummary, HoldError, Input, Message, Source};
+use super::type_index::MANY_TYPES;
+use super::types::{HeldSummary, HoldError, Input, Message, Source, Wake};
 use crate::outcome::{HoldReason, Verdict};
 
 /// Delay before the single in-memory retry of a failed message.
@@ -30,6 +32,10 @@ impl<B: Clone> Scheduler<B> {
             Input::Scanned { summary } => self.on_scanned(summary),
             Input::Leased { event_type, count, messages } => {
                 self.on_leased(event_type, count, messages);
+            }
+            Input::Woken { wake, messages, remaining } => {
+                remaining.iter().for_each(|key| self.wakeups.recheck(key));
+                self.on_woken(&wake, messages);
             }
             Input::Drain { until } => {
                 self.drain_until = Some(until);
@@ -66,11 +72,21 @@ impl<B: Clone> Scheduler<B> {
         self.receive(count, messages);
     }
 
+    fn on_woken(&mut self, wake: &Wake, messages: Option<Vec<Message<B>>>) {
+        self.database.end();
+        self.wakeups.started_at = None;
+        if messages.is_none() {
+            self.database.mark_down(self.now);
+            wake.committed.iter().for_each(|key| self.wakeups.on_commit(key));
+        }
+        self.receive(wake.count, messages.unwrap_or_default());
+    }
+
     fn receive(&mut self, reserved: usize, messages: Vec<Message<B>>) {
         let bytes = messages.iter().map(|message| message.bytes).sum();
         self.memory.fulfill(reserved, messages.len(), bytes);
         messages.into_iter().for_each(|message| self.admit(message));
-        self.spill_overflow();
+        self.spill_overflow_if_cheap();
     }
 
     fn on_scanned(&mut self, summary: Option<HeldSummary>) {
@@ -81,13 +97,15 @@ impl<B: Clone> Scheduler<B> {
             queue.paused = summary.paused_queues.contains(&index);
         }
         for (event_type, type_queue) in self.types.iter_mut().enumerate() {
-            type_queue.has_due_rows = summary.due.contains(&event_type);
+            type_queue.has_due_rows = summary.due.binary_search(&event_type).is_ok();
             type_queue.paused = summary.paused_types.contains(&event_type);
-            if !summary.held.contains(&event_type) {
+            if summary.held.binary_search(&event_type).is_err() {
                 type_queue.reset_if_idle(self.now);
             }
         }
+        self.index.due = summary.due;
         for event_type in summary.paused_types {
+            self.index.active.insert(event_type);
             self.hold_waiting(event_type, HoldReason::Paused);
         }
     }
@@ -102,6 +120,10 @@ impl<B: Clone> Scheduler<B> {
                 for (message, reason) in messages {
                     if reason == HoldReason::Unclear {
                         self.release_in_doubt(&message);
+                    }
+                    // The predecessor may have committed before this row became visible.
+                    if let (HoldReason::Failing, Some(key)) = (reason, message.key()) {
+                        self.wakeups.recheck(key);
                     }
                     self.settle(message);
                 }
@@ -137,18 +159,19 @@ impl<B: Clone> Scheduler<B> {
         let event_type = batch.event_type;
         self.database.end();
         self.types[event_type].running -= 1;
-        if batch.messages.is_none() {
+        let Some(attempted) = &batch.messages else {
             self.types[event_type].hung -= 1;
             if messages.iter().any(|(_, verdict)| *verdict == Verdict::Applied) {
                 self.progress_at = self.now;
                 self.types[event_type].failures.reset();
             }
             return;
-        }
+        };
+        self.types[event_type].release_shards(attempted);
         let batch_len = messages.len();
         let batch_error = messages.iter().map(|(_, v)| *v).find(|v| v.is_database_error());
-        let failed = self.handle_verdicts(event_type, messages);
         let took = (self.now - batch.started_at).saturating_sub(self.database.network_overhead());
+        let failed = self.handle_verdicts(event_type, messages, took);
         let type_queue = &mut self.types[event_type];
         match batch_error {
             // If the same batch hits a second outage, one of its events may be the cause.
@@ -169,7 +192,7 @@ impl<B: Clone> Scheduler<B> {
             }
             _ => {
                 type_queue.record_duration(took);
-                type_queue.sizer.record(batch_len, took);
+                type_queue.sizer.record(batch_len, took, self.index.with_work.len() > MANY_TYPES);
                 self.handle_failures(event_type, failed, batch_len);
             }
         }
@@ -178,7 +201,8 @@ impl<B: Clone> Scheduler<B> {
         } else if self.types[event_type].is_suspended() {
             self.hold_waiting(event_type, HoldReason::TypeClosed);
         }
-        self.spill_overflow();
+        self.index.update(event_type, &self.types[event_type]);
+        self.spill_overflow_if_cheap();
     }
 
     /// Settles or holds the messages with a final verdict, and returns the rest.
@@ -186,7 +210,10 @@ impl<B: Clone> Scheduler<B> {
         &mut self,
         event_type: usize,
         messages: Vec<(Message<B>, Verdict)>,
+        took: Duration,
     ) -> FailedEvents<B> {
+        // A slow failure counts against the type, even if the event has an ordering key.
+        let is_slow = messages.len() == 1 && took > SLOW_TRANSACTION;
         let mut failed = FailedEvents {
             isolated: Vec::new(),
             rolled_back: Vec::new(),
@@ -203,6 +230,9 @@ impl<B: Clone> Scheduler<B> {
                 }
                 Verdict::Duplicate => self.finish(message),
                 Verdict::Held(reason) => self.hold(message, reason),
+                Verdict::Failed if message.position.is_some() && !is_slow => {
+                    self.step_aside(event_type, message);
+                }
                 Verdict::Failed => failed.isolated.push(message),
                 _ => {
                     failed.is_in_doubt |= verdict == Verdict::InDoubt;
@@ -210,7 +240,17 @@ impl<B: Clone> Scheduler<B> {
                 }
             }
         }
+        failed.rolled_back = self.lanes.keep_heads(failed.rolled_back);
         failed
+    }
+
+    /// Holds an ordered event whose guard failed, so that the key's other events can proceed.
+    fn step_aside(&mut self, event_type: usize, message: Message<B>) {
+        if !message.has_failed {
+            self.types[event_type].failures.record_waiting(self.now);
+        }
+        self.progress_at = self.now;
+        self.hold(Message { has_failed: true, ..message }, HoldReason::Failing);
     }
 
     /// Counts failures, and splits a failed batch to isolate the failing event.

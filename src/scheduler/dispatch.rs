@@ -1,11 +1,12 @@
-//! Chooses the next command, and shares database connections between event types.
+//! Chooses the next command.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use super::polling::Poller;
 use super::state::{Batch, Scheduler};
-use super::type_queue::{Group, Pace, TypeQueue};
-use super::types::Command;
+use super::type_index::MANY_TYPES;
+use super::type_queue::Group;
+use super::types::{Command, Wake};
 
 /// A batch's timeout is the longest visibility timeout divided by this.
 const BATCH_TIMEOUT_DIVISOR: u32 = 10;
@@ -17,9 +18,11 @@ impl<B: Clone> Scheduler<B> {
     pub fn next(&mut self, now: Instant) -> Option<Command<B>> {
         self.now = now;
         self.run_timers();
+        self.advance_lanes();
         self.delete()
             .or_else(|| self.scan())
             .or_else(|| self.flush_holds())
+            .or_else(|| self.wake())
             .or_else(|| self.lease())
             .or_else(|| self.apply())
             .or_else(|| self.poll())
@@ -50,10 +53,11 @@ impl<B: Clone> Scheduler<B> {
             return None;
         }
         let connections = self.settings.connections;
-        let types = self.types.iter_mut().enumerate();
-        let (event_type, type_queue) = types
-            .filter(|(_, t)| t.wants_lease(connections, self.now))
-            .min_by_key(|(_, t)| t.leased_at)?;
+        let due = self.index.due.iter().copied();
+        let event_type = due
+            .filter(|index| self.types[*index].wants_lease(connections, self.now))
+            .min_by_key(|index| self.types[*index].leased_at)?;
+        let type_queue = &mut self.types[event_type];
         let count = type_queue.lease_size(connections).min(self.memory.max_lease_size());
         let fits = |count: &usize| self.memory.can_lease(*count);
         let count = Some(count).filter(fits).or_else(|| Some(1).filter(fits))?;
@@ -61,70 +65,49 @@ impl<B: Clone> Scheduler<B> {
         type_queue.leased_at = self.now;
         self.memory.reserve(count);
         self.database.begin();
-        Some(Command::LeaseHeld { event_type, count, lease: 2 * self.longest_visibility() })
+        Some(Command::LeaseHeld { event_type, count, lease: self.lease_duration() })
     }
 
-    /// Starts a batch for the ready type that has waited longest.
+    fn wake(&mut self) -> Option<Command<B>> {
+        if !self.database.has_free_connection() {
+            return None;
+        }
+        let count = if self.drain_until.is_some() { 0 } else { self.memory.wake_size() };
+        let [committed, rechecks] = self.wakeups.begin(count > 0, self.now)?;
+        let active = self.index.active.iter().copied();
+        let suspended_types = active.filter(|index| self.types[*index].is_suspended()).collect();
+        self.memory.reserve(count);
+        self.database.begin();
+        let lease = self.lease_duration();
+        Some(Command::WakeHeld(Wake { committed, rechecks, suspended_types, count, lease }))
+    }
+
+    fn lease_duration(&self) -> Duration {
+        2 * self.longest_visibility()
+    }
+
     fn apply(&mut self) -> Option<Command<B>> {
         if !self.database.has_free_connection() {
             return None;
         }
-        let min_len = self.min_batch_len();
-        let is_ready =
-            |t: &TypeQueue<B>| t.is_ready(self.now) && t.has_accumulated(min_len, self.now);
-        let event_type = (0..self.types.len())
-            .filter(|event_type| is_ready(&self.types[*event_type]))
-            .filter(|event_type| self.may_have_connection(*event_type))
-            .min_by_key(|event_type| self.types[*event_type].started_at)?;
-        Some(self.begin_batch(event_type))
-    }
-
-    /// How many events a type should accumulate before its next batch. Without a minimum, a backlog
-    /// with more types than connections produces tiny batches, and transaction overhead dominates.
-    fn min_batch_len(&self) -> usize {
-        let types = self.types.iter().filter(|t| t.has_work()).count();
-        let is_oversubscribed = types > self.settings.connections;
-        if is_oversubscribed && self.queues.iter().any(Poller::has_backlog) {
-            self.settings.max_messages / types / 2
-        } else {
-            0
+        if self.index.with_work.len() <= MANY_TYPES {
+            self.index.refresh(&self.types);
+        }
+        loop {
+            let event_type = self.next_ready_type()?;
+            if let Some(command) = self.begin_batch(event_type) {
+                return Some(command);
+            }
+            self.advance_lanes();
         }
     }
 
-    /// Shares connections fairly. Types with long or slow transactions get half of the pool between
-    /// them; long ones may use more while no type with short transactions is active.
-    ///
-    /// Any transaction may hang. The last free connection is therefore reserved for a type that has
-    /// none, and a type gets only one until its first transaction finishes.
-    fn may_have_connection(&self, event_type: usize) -> bool {
-        let TypeQueue { running, hung, is_measured, .. } = self.types[event_type];
-        if !is_measured {
-            // Types that have not finished a transaction yet could all be slow.
-            let unmeasured = self.types.iter().filter(|t| !t.is_measured);
-            let running_unmeasured: usize = unmeasured.map(|t| t.running).sum();
-            return running == hung
-                && (running_unmeasured < self.settings.connections.div_ceil(2)
-                    || self.types.len() == 1);
-        }
-        let must_share = self.types.len() > 1 && running > 0;
-        if must_share && self.database.has_last_connection() {
-            return false;
-        }
-        let pace = self.types[event_type].pace(self.now);
-        let others_active = || self.types.iter().any(|t| t.is_active_and_fast(self.now));
-        if pace == Pace::Short || (pace == Pace::Long && !others_active()) {
-            return true;
-        }
-        let not_short = self.types.iter().filter(|t| t.pace(self.now) != Pace::Short);
-        let running: usize = not_short.map(|t| t.running).sum();
-        running < self.settings.connections.div_ceil(2)
-    }
-
-    fn begin_batch(&mut self, event_type: usize) -> Command<B> {
+    fn begin_batch(&mut self, event_type: usize) -> Option<Command<B>> {
         let type_queue = &mut self.types[event_type];
         let is_serial = type_queue.serial_mode.is_active();
         let Group { messages, was_down, .. } =
-            type_queue.begin(self.now, self.database.network_overhead());
+            type_queue.begin(&mut self.lanes, self.now, self.database.network_overhead())?;
+        self.index.update(event_type, type_queue);
         self.database.begin();
         self.last_batch += 1;
         let (started_at, kept) = (self.now, Some(messages.clone()));
@@ -133,18 +116,26 @@ impl<B: Clone> Scheduler<B> {
         let divisor =
             if messages.len() == 1 { SINGLE_TIMEOUT_DIVISOR } else { BATCH_TIMEOUT_DIVISOR };
         let timeout = self.longest_visibility() / divisor;
-        Command::Apply { batch: self.last_batch, event_type, messages, timeout }
+        Some(Command::Apply { batch: self.last_batch, event_type, messages, timeout })
     }
 
     fn poll(&mut self) -> Option<Command<B>> {
         let may_poll = self.drain_until.is_none() && self.database.is_usable();
-        if !may_poll || self.hold_buffer.is_behind() || !self.memory.can_poll() {
+        if !may_poll {
             return None;
         }
+        let has_capacity = self.has_capacity_to_poll();
+        // A queue without a backlog may use the reserve, so that a bulk queue cannot starve it.
+        let may_use_reserve = |queue: usize| {
+            self.queues[queue].is_caught_up()
+                && self.queues.iter().any(Poller::has_backlog)
+                && self.memory.can_poll_from_reserve()
+        };
         let queue = (0..self.queues.len())
             .filter(|queue| {
                 self.queues[*queue].wants_poll(self.now) && !self.hold_buffer.blocks(*queue)
             })
+            .filter(|queue| has_capacity || may_use_reserve(*queue))
             .min_by_key(|queue| self.queues[*queue].polled_at)?;
         self.queues[queue].begin(self.now);
         let count = self.memory.poll_size();

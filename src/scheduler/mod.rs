@@ -16,8 +16,12 @@ mod contention;
 mod database;
 mod dispatch;
 mod failures;
+mod fair_queue;
 mod hold_buffer;
+mod lanes;
 mod polling;
+mod shards;
+mod sharing;
 #[cfg(test)]
 mod sim;
 mod state;
@@ -25,11 +29,16 @@ mod status;
 #[cfg(test)]
 mod tests;
 mod timers;
+mod type_index;
 mod type_queue;
 mod types;
+mod wakeups;
 
 pub use database::SCAN_TIMEOUT;
+pub use shards::SHARDS;
 pub use state::Scheduler;
 pub use status::{Status, TypeStatus, Unready};
 pub use timers::TICK;
-pub use types::{Command, EventType, HeldSummary, HoldError, Input, Message, Settings, Source};
+pub use types::{
+    Command, EventType, HeldSummary, HoldError, Input, Message, Settings, Source, Wake,
+};

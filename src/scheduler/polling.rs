@@ -62,6 +62,11 @@ impl Poller {
         may_poll && self.polls < self.target_polls && now >= self.next_poll
     }
 
+    /// Whether recent responses were not full, so that one poll at a time is enough.
+    pub fn is_caught_up(&self) -> bool {
+        self.target_polls == 1
+    }
+
     pub fn has_backlog(&self) -> bool {
         self.target_polls > BACKLOG_POLLS
     }

@@ -6,9 +6,12 @@ use std::time::{Duration, Instant};
 use super::budget::MemoryBudget;
 use super::database::Database;
 use super::hold_buffer::HoldBuffer;
+use super::lanes::Lanes;
 use super::polling::Poller;
+use super::type_index::TypeIndex;
 use super::type_queue::TypeQueue;
 use super::types::{Message, Settings};
+use super::wakeups::Wakeups;
 use crate::support::backoff::Jitter;
 
 /// Caps the visibility timeout from which other timeouts are derived. The locks and leases of a
@@ -22,6 +25,9 @@ pub struct Scheduler<B> {
     pub(super) settings: Settings,
     pub(super) queues: Vec<Poller>,
     pub(super) types: Vec<TypeQueue<B>>,
+    pub(super) index: TypeIndex,
+    pub(super) lanes: Lanes<B>,
+    pub(super) wakeups: Wakeups,
     pub(super) database: Database,
     pub(super) memory: MemoryBudget,
     pub(super) hold_buffer: HoldBuffer<B>,
@@ -68,6 +74,9 @@ impl<B: Clone> Scheduler<B> {
             database: Database::new(settings.connections, now, jitter()),
             memory: MemoryBudget::new(settings.max_messages, settings.max_bytes),
             hold_buffer: HoldBuffer::new(settings.max_held_bytes, now),
+            index: TypeIndex::default(),
+            lanes: Lanes::new(),
+            wakeups: Wakeups::default(),
             settled: BTreeMap::new(),
             in_flight_ids: HashMap::new(),
             batches: BTreeMap::new(),
@@ -112,16 +121,19 @@ impl<B: Clone> Scheduler<B> {
         if self.drain_until.is_some() {
             return false;
         }
-        let hung: usize = self.types.iter().map(|t| t.hung).sum();
+        let hung: usize = self.batches.values().filter(|batch| batch.messages.is_none()).count();
         let is_unresponsive = |since: Instant| now >= since + self.settings.query_timeout;
         hung * 2 >= self.settings.connections
             || self.database.hangs(now)
+            || self.wakeups.started_at.is_some_and(is_unresponsive)
             || self.hold_buffer.started_at.is_some_and(is_unresponsive)
             || self.types.iter().any(|t| t.leasing > 0 && is_unresponsive(t.leased_at))
     }
 
     /// Whether no message is in memory, requested or being deleted. A drain is then complete.
     pub fn is_empty(&self) -> bool {
-        self.memory.is_empty() && self.queues.iter().all(|queue| queue.undeleted == 0)
+        self.memory.is_empty()
+            && (self.wakeups.is_done() || self.is_down())
+            && self.queues.iter().all(|queue| queue.undeleted == 0)
     }
 }

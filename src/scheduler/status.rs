@@ -4,8 +4,7 @@ use std::time::{Duration, Instant};
 
 use super::polling::Poller;
 use super::state::Scheduler;
-use super::type_queue::TypeQueue;
-use super::types::Source;
+use super::types::{EventType, Source};
 
 /// The service is stalled after one visibility timeout without progress, clamped to this range.
 const STALL_TIMEOUT_RANGE: (Duration, Duration) =
@@ -22,6 +21,14 @@ pub struct Status {
     /// Messages in memory that are neither applied nor held.
     pub in_memory: usize,
     pub hold_buffer: usize,
+    /// Shards with a transaction in flight, over all event types.
+    pub busy_shards: usize,
+    /// Events that were passed over because their shard was busy.
+    pub waiting_for_shard: usize,
+    /// Ordering keys with an event in memory.
+    pub ordering_keys: usize,
+    /// Events in memory that wait behind another event of their key.
+    pub waiting_for_key: usize,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -47,6 +54,8 @@ pub enum Unready {
 pub struct TypeStatus {
     /// The circuit breaker is open, or an operator paused the type.
     pub is_suspended: bool,
+    /// Ordered events have failed their guards for a minute, and no event has succeeded since.
+    pub is_blocked: bool,
     pub waiting: usize,
     /// Transactions running for longer than a visibility timeout. Each occupies a connection.
     pub hung: usize,
@@ -56,19 +65,36 @@ impl<B: Clone> Scheduler<B> {
     pub fn status(&self, now: Instant) -> Status {
         let types = self.types.iter().map(|type_queue| TypeStatus {
             is_suspended: type_queue.is_suspended(),
-            waiting: type_queue.messages().count(),
+            is_blocked: type_queue.failures.is_blocked(now),
+            waiting: 0,
             hung: type_queue.hung,
         });
-        let waiting = |index: usize| {
-            let waiting = self.types.iter().flat_map(TypeQueue::messages);
-            waiting.filter(|message| message.source == Source::Queue(index)).count()
+        let (mut types, mut queues): (Vec<_>, _) = (types.collect(), vec![0; self.queues.len()]);
+        let mut count = |event_type: usize, (source, events): (Source, usize)| {
+            types[event_type].waiting += events;
+            if let Source::Queue(queue) = source {
+                queues[queue] += events;
+            }
         };
+        for &event_type in &self.index.with_work {
+            self.types[event_type].sources().for_each(|events| count(event_type, events));
+        }
+        for message in self.lanes.waiting() {
+            if let EventType::Known(event_type) = message.event_type {
+                count(event_type, (message.source, 1));
+            }
+        }
+        let active = || self.index.active.iter().map(|index| &self.types[*index]);
         Status {
             unready: self.unready(now),
-            types: types.collect(),
-            queues: (0..self.queues.len()).map(waiting).collect(),
+            types,
+            queues,
             in_memory: self.memory.messages,
             hold_buffer: self.hold_buffer.len(),
+            busy_shards: active().map(|type_queue| type_queue.shards.len()).sum(),
+            waiting_for_shard: active().map(|type_queue| type_queue.blocked.len()).sum(),
+            ordering_keys: self.lanes.len(),
+            waiting_for_key: self.lanes.waiting().count(),
         }
     }
 

@@ -7,6 +7,8 @@ use super::status::{Status, Unready};
 use super::types::*;
 use crate::outcome::{HoldReason, Verdict};
 
+mod routing;
+
 const SECOND: Duration = Duration::from_secs(1);
 const VISIBILITY: Duration = Duration::from_secs(30);
 const TYPE: EventType = EventType::Known(0);
@@ -23,6 +25,7 @@ struct TestRig {
     polls: Vec<usize>,
     running: Vec<(u64, Vec<Message<u32>>)>,
     deleted: Vec<u32>,
+    woken: Vec<String>,
     held: Vec<(u32, HoldReason)>,
     /// A queue whose deletes never complete.
     undeletable_queue: Option<usize>,
@@ -40,6 +43,7 @@ impl TestRig {
             polls: Vec::new(),
             running: Vec::new(),
             deleted: Vec::new(),
+            woken: Vec::new(),
             held: Vec::new(),
             undeletable_queue: None,
         };
@@ -72,6 +76,10 @@ impl TestRig {
                     }
                     Input::Held { messages, result: self.hold_result }
                 }
+                Command::WakeHeld(wake) => {
+                    self.woken.extend(wake.committed.iter().map(ToString::to_string));
+                    Input::Woken { wake, messages: Some(Vec::new()), remaining: Vec::new() }
+                }
                 Command::ScanHeld => Input::Scanned { summary: self.summary.clone() },
                 Command::LeaseHeld { event_type, count, .. } => {
                     let rows = self.rows.drain(..count.min(self.rows.len())).collect();
@@ -101,6 +109,7 @@ impl TestRig {
             source: Source::Queue(0),
             event_type: TYPE,
             event_hash: id.into(),
+            position: None,
             message_hash: id.into(),
             bytes: 1_000,
             visible_at: self.now + VISIBILITY,

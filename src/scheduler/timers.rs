@@ -33,6 +33,7 @@ impl<B: Clone> Scheduler<B> {
         self.batches.values_mut().for_each(|batch| batch.started_at += time);
         self.types.iter_mut().for_each(|t| t.leased_at += time);
         self.database.extend_deadlines(time);
+        self.wakeups.started_at = self.wakeups.started_at.map(|at| at + time);
         self.hold_buffer.started_at = self.hold_buffer.started_at.map(|at| at + time);
     }
 
@@ -51,6 +52,8 @@ impl<B: Clone> Scheduler<B> {
         self.return_expired_leases();
         // No input may arrive while memory is full, so check for overflow here too.
         self.spill_overflow();
+        self.index.refresh(&self.types);
+        self.index.active.retain(|index| !self.types[*index].is_idle(self.now));
     }
 
     /// Suspends types with hung transactions, before they take more connections. The messages are
@@ -68,9 +71,10 @@ impl<B: Clone> Scheduler<B> {
         }
         for (event_type, messages) in hung {
             self.types[event_type].hung += 1;
+            self.types[event_type].release_shards(&messages);
             self.types[event_type].trip(now);
             self.hold_waiting(event_type, HoldReason::TypeClosed);
-            messages.iter().for_each(|message| self.release(message.event_hash));
+            messages.iter().for_each(|message| self.release(message));
             let is_cause = messages.len() == 1 && !is_grace_over;
             for message in messages {
                 match message.source {
@@ -93,9 +97,12 @@ impl<B: Clone> Scheduler<B> {
         let now = self.now;
         let is_over =
             |message: &Message<B>| message.source == Source::Table && now >= message.visible_at;
-        for event_type in 0..self.types.len() {
+        let has_rows =
+            |index: &usize| self.types[*index].sources().any(|(source, _)| source == Source::Table);
+        let types: Vec<usize> = self.index.with_work.iter().copied().filter(has_rows).collect();
+        for event_type in types {
             for message in self.types[event_type].remove_where(is_over) {
-                self.release(message.event_hash);
+                self.release(&message);
                 self.spill(message);
             }
         }

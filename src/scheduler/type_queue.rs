@@ -1,23 +1,21 @@
 //! The messages waiting for one event type, and the rules for starting its next batch.
 
-use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
-use super::batching::{BatchSizer, MAX_BATCH_EVENTS, TARGET_BATCH_TIME};
+use super::batching::{
+    BatchBuilder, BatchSizer, MAX_BATCH_EVENTS, SPLIT_FACTOR, TARGET_BATCH_TIME,
+};
 use super::contention::SerialMode;
 use super::failures::{FailureTracker, SLOW_TRANSACTION};
-use super::types::Message;
+use super::fair_queue::FairQueue;
+use super::lanes::Lanes;
+use super::shards::BusyShards;
+use super::types::{Message, Source};
 use crate::support::backoff::Jitter;
 
-/// A batch of one event may exceed this size.
-const MAX_BATCH_BYTES: usize = 4 << 20;
-/// A failed batch is split into this many parts.
-const SPLIT_FACTOR: usize = 4;
 const LONG_TRANSACTION: Duration = Duration::from_millis(150);
 /// Interval between leases while the type is busy or failing.
 const LEASE_INTERVAL: Duration = Duration::from_secs(1);
-/// The longest wait for a batch to fill.
-const LINGER: Duration = Duration::from_millis(250);
 /// A type counts as active for this long after starting a transaction.
 const ACTIVITY_WINDOW: Duration = Duration::from_secs(1);
 
@@ -40,22 +38,13 @@ pub enum Pace {
     Slow,
 }
 
-/// Removes and returns the matching items. Moves nothing in the common case that none match.
-pub(super) fn remove_where<T>(
-    all: &mut VecDeque<T>,
-    mut matches: impl FnMut(&T) -> bool,
-) -> VecDeque<T> {
-    if !all.iter().any(&mut matches) {
-        return VecDeque::new();
-    }
-    let (out, kept) = all.drain(..).partition(matches);
-    *all = kept;
-    out
-}
-
 pub struct TypeQueue<B> {
-    /// In arrival order.
-    pub waiting: VecDeque<Message<B>>,
+    pub waiting: FairQueue<B>,
+    pub shards: BusyShards,
+    /// Messages whose shard was busy when their turn came.
+    pub blocked: Vec<Message<B>>,
+    /// Whether the type has had an event with an ordering key.
+    pub is_ordered: bool,
     /// Retries. The smallest groups are last and run first, to isolate a failing event quickly.
     groups: Vec<Group<B>>,
     /// Transactions in flight, including hung ones.
@@ -86,7 +75,10 @@ pub struct TypeQueue<B> {
 impl<B> TypeQueue<B> {
     pub fn new(now: Instant, connections: usize, is_unbatched: bool, jitter: Jitter) -> Self {
         Self {
-            waiting: VecDeque::new(),
+            waiting: FairQueue::new(),
+            shards: BusyShards::default(),
+            blocked: Vec::new(),
+            is_ordered: false,
             groups: Vec::new(),
             running: 0,
             hung: 0,
@@ -149,6 +141,14 @@ impl<B> TypeQueue<B> {
         self.pace(now) == Pace::Short && now < self.started_at + ACTIVITY_WINDOW
     }
 
+    /// Whether the type can be left out of periodic checks.
+    pub fn is_idle(&self, now: Instant) -> bool {
+        !self.has_work()
+            && self.running == 0
+            && !self.is_suspended()
+            && now >= self.started_at + ACTIVITY_WINDOW
+    }
+
     fn batch_size(&self) -> usize {
         if self.is_suspended() { 1 } else { self.sizer.size() }
     }
@@ -179,11 +179,13 @@ impl<B> TypeQueue<B> {
     }
 
     pub fn has_work(&self) -> bool {
-        !self.waiting.is_empty() || !self.groups.is_empty()
+        !self.waiting.is_empty() || !self.groups.is_empty() || !self.blocked.is_empty()
     }
 
-    pub fn messages(&self) -> impl Iterator<Item = &Message<B>> {
-        self.waiting.iter().chain(self.groups.iter().flat_map(|group| &group.messages))
+    /// Counts the waiting messages by source. A source may appear more than once.
+    pub fn sources(&self) -> impl Iterator<Item = (Source, usize)> {
+        let others = self.groups.iter().flat_map(|group| &group.messages).chain(&self.blocked);
+        self.waiting.sources().chain(others.map(|message| (message.source, 1)))
     }
 
     /// Whether a batch may start. A partial batch waits until running transactions finish or are
@@ -211,8 +213,8 @@ impl<B> TypeQueue<B> {
     }
 
     /// Whether `min_len` events have accumulated, or the linger time has passed.
-    pub fn has_accumulated(&self, min_len: usize, now: Instant) -> bool {
-        self.waiting.len() >= min_len.min(self.sizer.size()) || now >= self.started_at + LINGER
+    pub fn has_accumulated(&self, min_len: usize, linger: Duration, now: Instant) -> bool {
+        self.waiting.len() >= min_len.min(self.sizer.size()) || now >= self.started_at + linger
     }
 
     /// Estimates the database time needed before the newest waiting message can start.
@@ -231,27 +233,59 @@ impl<B> TypeQueue<B> {
         cost.saturating_mul(self.waiting.len().saturating_sub(1) as u32)
     }
 
-    /// Removes the next batch and counts it as running. Due retries go first.
-    pub fn begin(&mut self, now: Instant, network_overhead: Duration) -> Group<B> {
+    /// Removes the next batch and counts it as running. Due retries go first. Returns `None` if
+    /// every message must wait for its shard or lane.
+    pub fn begin(
+        &mut self,
+        lanes: &mut Lanes<B>,
+        now: Instant,
+        network_overhead: Duration,
+    ) -> Option<Group<B>> {
+        let group = self.take_retry(now).or_else(|| self.take_waiting(lanes, now))?;
+        self.shards.acquire(&group.messages);
         self.running += 1;
         self.started_at = now;
         self.execution_started_at = now + network_overhead;
-        if let Some(index) = self.groups.iter().rposition(|group| group.due <= now) {
-            return self.groups.remove(index);
+        Some(group)
+    }
+
+    fn take_retry(&mut self, now: Instant) -> Option<Group<B>> {
+        let is_free = |message: &Message<B>| !self.shards.blocks(message);
+        let can_start = |group: &Group<B>| group.due <= now && group.messages.iter().any(is_free);
+        let index = self.groups.iter().rposition(can_start)?;
+        let group = &mut self.groups[index];
+        let messages = group.messages.extract_if(.., |message| is_free(message)).collect();
+        let taken = Group { messages, ..*group };
+        if group.messages.is_empty() {
+            self.groups.remove(index);
         }
-        let mut messages = Vec::new();
-        let mut bytes = 0;
-        while messages.len() < self.batch_size()
+        Some(taken)
+    }
+
+    fn take_waiting(&mut self, lanes: &mut Lanes<B>, now: Instant) -> Option<Group<B>> {
+        let mut batch = BatchBuilder::new(self.batch_size());
+        while !batch.is_full()
             && let Some(message) = self.waiting.pop_front()
         {
-            bytes += message.bytes;
-            if bytes > MAX_BATCH_BYTES && !messages.is_empty() {
+            if self.shards.blocks(&message) {
+                self.blocked.push(message);
+            } else if batch.fits(&message) {
+                lanes.fill(&mut batch, message);
+            } else {
                 self.waiting.push_front(message);
                 break;
             }
-            messages.push(message);
         }
-        Group { messages, due: now, was_down: false }
+        let messages = batch.messages;
+        (!messages.is_empty()).then_some(Group { messages, due: now, was_down: false })
+    }
+
+    /// Frees a batch's shards. The messages that waited for them go first in the next batch.
+    pub fn release_shards(&mut self, batch: &[Message<B>]) {
+        self.shards.release(batch);
+        let freed: Vec<_> =
+            self.blocked.extract_if(.., |message| !self.shards.blocks(message)).collect();
+        freed.into_iter().rev().for_each(|message| self.waiting.push_front(message));
     }
 
     pub fn push_group(&mut self, messages: Vec<Message<B>>, due: Instant) {
@@ -276,7 +310,8 @@ impl<B> TypeQueue<B> {
         &mut self,
         mut matches: impl FnMut(&Message<B>) -> bool,
     ) -> Vec<Message<B>> {
-        let mut taken: Vec<_> = remove_where(&mut self.waiting, &mut matches).into();
+        let mut taken: Vec<_> = self.waiting.remove_where(&mut matches);
+        taken.extend(self.blocked.extract_if(.., |message| matches(message)));
         for group in &mut self.groups {
             taken.extend(group.messages.extract_if(.., |message| matches(message)));
         }
@@ -298,7 +333,7 @@ impl<B> TypeQueue<B> {
 
     /// Resets a stale circuit breaker when the type has no held messages left to use as a probe.
     pub fn reset_if_idle(&mut self, now: Instant) {
-        if self.running == self.hung && self.messages().next().is_none() {
+        if self.running == self.hung && !self.has_work() {
             self.failures.reset_if_stale(now);
         }
     }

@@ -2,7 +2,8 @@
 
 use std::time::{Duration, Instant};
 
-use crate::outcome::{HoldReason, Verdict};
+use crate::event::{OrderingKey, Position};
+use crate::outcome::{HoldReason, SUSPECT_DELIVERIES, Verdict};
 
 #[derive(Debug, Clone)]
 pub struct Settings {
@@ -49,6 +50,8 @@ pub struct Message<B> {
     pub event_type: EventType,
     /// Hash of the event ID, used to keep copies of an event out of concurrent transactions.
     pub event_hash: u64,
+    /// Set if the event has an ordering key.
+    pub position: Option<Position>,
     /// Hash of the queue's message ID, which is stable across redeliveries.
     pub message_hash: u64,
     /// Size charged to the memory budget.
@@ -68,6 +71,17 @@ pub struct Message<B> {
 }
 
 impl<B> Message<B> {
+    pub fn key(&self) -> Option<&OrderingKey> {
+        self.position.as_ref().map(|position| &position.key)
+    }
+
+    /// Whether the event needs a transaction of its own. An ordered event that failed before is
+    /// still batched, because it has usually just arrived ahead of its predecessor.
+    pub fn runs_alone(&self) -> bool {
+        let is_risky = if self.position.is_some() { self.is_in_doubt } else { self.has_failed };
+        is_risky || self.deliveries >= SUSPECT_DELIVERIES
+    }
+
     /// Whether both are deliveries of the same message.
     pub fn is_same(&self, other: &Self) -> bool {
         self.source == other.source && self.message_hash == other.message_hash
@@ -116,6 +130,19 @@ pub enum Command<B> {
     /// message that crashes the process is not leased with the same rows again. Completed by
     /// `Leased`.
     LeaseHeld { event_type: usize, count: usize, lease: Duration },
+    /// Completed by `Woken`.
+    WakeHeld(Wake),
+}
+
+/// Makes the held events of the `committed` keys due. Then leases up to `count` due rows of the
+/// `committed` and `rechecks` keys, except those of `suspended_types`.
+#[derive(Debug)]
+pub struct Wake {
+    pub committed: Vec<OrderingKey>,
+    pub rechecks: Vec<OrderingKey>,
+    pub suspended_types: Vec<usize>,
+    pub count: usize,
+    pub lease: Duration,
 }
 
 /// A command's result or an external event. Messages are always handed back, even from a
@@ -167,6 +194,13 @@ pub enum Input<B> {
         count: usize,
         messages: Option<Vec<Message<B>>>,
     },
+    /// `messages` is `None` if the database is unavailable. The `remaining` keys may have more due
+    /// rows than were leased.
+    Woken {
+        wake: Wake,
+        messages: Option<Vec<Message<B>>>,
+        remaining: Vec<OrderingKey>,
+    },
     /// Stop polling, keep applying until `until`, then hold the remaining messages.
     Drain {
         until: Instant,
@@ -181,6 +215,7 @@ pub enum HoldError {
 }
 
 /// The state of the held table, and the pauses set by operators.
+/// All lists are sorted.
 #[derive(Debug, Clone, Default)]
 pub struct HeldSummary {
     /// Event types that have due rows.

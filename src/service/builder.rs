@@ -1,3 +1,4 @@
+use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
@@ -23,6 +24,8 @@ use crate::telemetry::Observer;
 #[derive(Clone)]
 pub struct Service {
     registry: Registry,
+    /// `ordering_key` and `order_by`, by event type.
+    orderings: BTreeMap<String, (Option<String>, Option<String>)>,
     observer: Observer,
     migrations: Option<Arc<EmbeddedMigrations>>,
 }
@@ -36,7 +39,12 @@ impl Default for Service {
 impl Service {
     /// Creates a service that has only the appliers declared in its configuration.
     pub fn new() -> Self {
-        Self { registry: Registry::default(), observer: Arc::new(|_| {}), migrations: None }
+        Self {
+            registry: Registry::default(),
+            orderings: BTreeMap::new(),
+            observer: Arc::new(|_| {}),
+            migrations: None,
+        }
     }
 
     /// Registers a function that applies events of `event_type`.
@@ -57,6 +65,23 @@ impl Service {
     /// applier can process a whole batch at once.
     pub fn applier<C: Connection>(mut self, event_type: &str, applier: impl Applier<C>) -> Self {
         self.registry.applier(event_type, applier);
+        self
+    }
+
+    /// Applies events that have the same value of a payload field, such as `":order_id"`, in the
+    /// order received. The order covers all event types that have an ordering key.
+    ///
+    /// The applier must still check that an event is next, and return [`Error::retry`] if it is
+    /// not. The event is then held, and retried as soon as another event of its key commits.
+    pub fn ordering_key(mut self, event_type: &str, field: &str) -> Self {
+        self.orderings.entry(event_type.to_owned()).or_default().0 = Some(field.to_owned());
+        self
+    }
+
+    /// Sorts the waiting events of one [ordering key](Self::ordering_key) by a number or time, such
+    /// as `":version"` or `":occurred_at"`.
+    pub fn order_by(mut self, event_type: &str, field: &str) -> Self {
+        self.orderings.entry(event_type.to_owned()).or_default().1 = Some(field.to_owned());
         self
     }
 
@@ -99,6 +124,13 @@ impl Service {
     /// Combines the Rust appliers with those declared in the configuration.
     pub(crate) fn registry(&self, config: &Config) -> Result<Registry, ServiceError> {
         let mut registry = self.registry.clone();
+        for (event_type, (key, order_by)) in &self.orderings {
+            let ordered = registry.order(event_type, key.as_deref(), order_by.as_deref());
+            ordered.map_err(|(method, reason)| {
+                let problem = Problem::new(format!("Service::{method}({event_type:?})"), reason);
+                ConfigError::new(config.places.clone(), vec![problem])
+            })?;
+        }
         for applier in &config.appliers {
             registry.insert(applier.event_type(), applier.clone());
         }

@@ -44,6 +44,9 @@ pub(crate) use held::{
     recheck_held_copies, reset_far_future_held, resolve_held, scan_held, schedule_cause_retries,
     unknown_queues, update_held,
 };
+pub(crate) use held::{
+    KeyLease, keep_wakeups, keys_with_retries, lease_by_key, set_position, wake_keys,
+};
 pub(crate) use inspect::{EventRecord, MAX_INSPECTED_HELD, inspect};
 pub(crate) use migrations::{
     TablesState, migrate, migrate_user, newer_tables_message, pending_user_migrations, tables_state,

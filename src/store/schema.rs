@@ -39,6 +39,9 @@ diesel::table! {
         failing_since -> Nullable<Timestamp>,
         cause -> BigInt,
         element -> Nullable<Integer>,
+        ordering_key -> Nullable<Text>,
+        order_rank -> Nullable<BigInt>,
+        woken -> Integer,
     }
 }
 

@@ -9,6 +9,7 @@ use super::spec::{
 };
 use crate::applier::emit::{Emit, EmitSpec};
 use crate::applier::input::DeclaredStep;
+use crate::applier::ordering::OrderingRule;
 use crate::applier::parameter::{METADATA_PARAMETERS, ParameterSpec};
 use crate::applier::time::Storage;
 use crate::sql::{BATCH, Statement, Verb};
@@ -30,7 +31,14 @@ impl DeclaredApplier {
         }
         let steps = steps(spec.sql, spec.rows, &spec.parameters, database)?;
         let has_calls = steps.iter().any(|it| it.step.statement.verb() == Verb::Call);
+        let ordering = OrderingRule::new(
+            spec.ordering_key.as_deref(),
+            spec.order_by.as_deref(),
+            &spec.parameters,
+        )
+        .map_err(|(key, reason)| invalid(key, reason))?;
         let applier = Self {
+            ordering,
             event_type: spec.event_type,
             row_key: row_key(&steps),
             steps,
@@ -57,7 +65,7 @@ impl DeclaredApplier {
             ));
         }
         let inputs = self.steps.iter().flat_map(DeclaredStep::all_inputs).map(|input| &input.name);
-        let emitted = self.emits.iter().flat_map(Emit::parameters).map(|(name, _)| name);
+        let emitted = self.other_parameters().map(|(name, _)| name);
         if !inputs.chain(emitted).any(|used| used == name) {
             return Err(format!("no statement uses this parameter; remove it, or use :{name}"));
         }

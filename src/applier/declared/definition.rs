@@ -3,6 +3,7 @@ use std::sync::{Arc, Mutex};
 use super::spec::DeclaredApplierError;
 use crate::applier::emit::Emit;
 use crate::applier::input::{DeclaredStep, Scope};
+use crate::applier::ordering::OrderingRule;
 use crate::applier::parameter::Parameter;
 use crate::applier::prepared::Prepared;
 use crate::applier::time::Storage;
@@ -17,6 +18,7 @@ pub struct DeclaredApplier {
     /// The values by which a batch is sorted.
     pub(super) row_key: Vec<KeyPosition>,
     pub(super) emits: Vec<Emit>,
+    pub(super) ordering: Option<OrderingRule>,
     pub(super) may_commit: bool,
     pub(super) storage: Storage,
     /// Cleared after a failure, because a column may have changed.
@@ -46,6 +48,12 @@ impl DeclaredApplier {
         self
     }
 
+    /// The parameters that are used outside the statements.
+    pub(super) fn other_parameters(&self) -> impl Iterator<Item = (&String, &Parameter)> {
+        let ordering = self.ordering.iter().flat_map(OrderingRule::parameters);
+        self.emits.iter().flat_map(Emit::parameters).chain(ordering)
+    }
+
     pub fn event_type(&self) -> &str {
         &self.event_type
     }
@@ -57,7 +65,7 @@ impl DeclaredApplier {
 
     /// The payload fields that the statements and emitted messages use.
     pub(crate) fn payload_fields(&self) -> impl Iterator<Item = &Pointer> {
-        let sent = self.emits.iter().flat_map(Emit::parameters).map(|(_, parameter)| parameter);
+        let sent = self.other_parameters().map(|(_, parameter)| parameter);
         let inputs = self.steps.iter().flat_map(DeclaredStep::all_inputs);
         let inputs = inputs.filter(|input| input.scope == Scope::Event);
         sent.chain(inputs.map(|input| &input.parameter)).filter_map(Parameter::pointer)

@@ -3,7 +3,6 @@
 use serde_json::{Value, json};
 
 use super::definition::DeclaredApplier;
-use crate::applier::emit::Emit;
 use crate::applier::input::{DeclaredStep, Input, Scope};
 use crate::applier::parameter::{Kind, Parameter};
 use crate::store::{ColumnType, Store};
@@ -36,7 +35,7 @@ impl DeclaredApplier {
             }
         };
         let mut payload = json!({});
-        for (_, parameter) in self.emits.iter().flat_map(Emit::parameters) {
+        for (_, parameter) in self.other_parameters() {
             put(&mut payload, parameter, Kind::example(parameter.kind()));
         }
         let fill = |root: &mut Value, step: &DeclaredStep, scope| {

@@ -6,9 +6,11 @@ use super::batch::batch;
 use super::definition::{DeclaredApplier, PreparedApplier};
 use crate::applier::error::{Cause, Error};
 use crate::applier::event::RawEvent;
+use crate::applier::ordering::OrderingRule;
 use crate::applier::prepared::{Part, Prepared};
 use crate::applier::registry::AnyApplier;
 use crate::event::json::Json;
+use crate::sql::Statement;
 use crate::store::{DbConnection, ErrorClass, Failure, Step, StepValues, Value};
 use crate::support::sync::lock;
 
@@ -16,13 +18,19 @@ use crate::support::sync::lock;
 type Row<'a> = (usize, Vec<StepValues<'a>>);
 
 impl AnyApplier for DeclaredApplier {
+    fn ordering(&self) -> Option<&OrderingRule> {
+        self.ordering.as_ref()
+    }
+
     fn may_commit(&self) -> bool {
         self.may_commit
     }
 
     fn apply(&self, tx: &mut DbConnection, events: &[RawEvent<'_>]) -> Result<Vec<Failure>, Error> {
         let applied = self.run(tx, events);
-        if !matches!(&applied, Ok(failures) if failures.is_empty()) {
+        // Failed guards are routine for ordered events, and no sign of a changed column.
+        let is_routine = |failure: &Failure| self.ordering.is_some() && failure.is_wrong_count();
+        if !matches!(&applied, Ok(failures) if failures.iter().all(is_routine)) {
             self.cached().take();
         }
         applied
@@ -75,6 +83,11 @@ impl DeclaredApplier {
 
     fn run(&self, tx: &mut DbConnection, events: &[RawEvent<'_>]) -> Result<Vec<Failure>, Error> {
         let payloads: Vec<Json<'_>> = events.iter().map(|event| event.payload.fields()).collect();
+        let keys = match self.ordering.as_ref().map(|rule| rule.keys(events, &payloads)).transpose()
+        {
+            Ok(keys) => keys,
+            Err(failures) => return Ok(failures),
+        };
         let was_cached = self.cached().is_some();
         let mut prepared = self.prepare(tx)?;
         let mut rows = self.rows(&prepared.statements, events, &payloads);
@@ -89,10 +102,23 @@ impl DeclaredApplier {
             Err(failures) => return Ok(failures),
         };
         // Processes that lock rows in the same order cannot deadlock.
-        rows.sort_by(|one, other| self.key(one).cmp(self.key(other)));
+        match &keys {
+            Some(keys) => rows.sort_by_key(|(index, _)| &keys[*index]),
+            None => rows.sort_by(|one, other| self.key(one).cmp(self.key(other))),
+        }
+        // A `:batch` statement has no order, so events of one key must run in separate rounds.
+        let mut rounds = vec![0; events.len()];
+        if let Some(keys) = keys.filter(|_| self.statements().any(Statement::uses_batch)) {
+            for (&(previous, _), &(index, _)) in rows.iter().zip(rows.iter().skip(1)) {
+                if keys[index].is_some() && keys[index] == keys[previous] {
+                    rounds[index] = rounds[previous] + 1;
+                }
+            }
+            rows.sort_by_key(|(index, _)| rounds[*index]);
+        }
         // The query of an `emit` must see the state after its own event, not after later ones.
         let has_query = prepared.emits.iter().any(|query| !query.parts.is_empty());
-        for rows in rows.chunks(if has_query { 1 } else { rows.len().max(1) }) {
+        for rows in rows.chunk_by(|one, other| !has_query && rounds[one.0] == rounds[other.0]) {
             let failures = self.run_together(tx, &prepared, events, &payloads, rows)?;
             if !failures.is_empty() {
                 return Ok(failures);
@@ -130,9 +156,15 @@ impl DeclaredApplier {
                     let (changed, count) =
                         (tx.backend().execute_for_batch(statement, &batch)?, order.len());
                     if rows.is_some() && changed != count {
-                        return Err(Error::retry(format!(
+                        let reason = format!(
                             "statement {number} changed {changed} rows, and the batch has {count} events"
-                        )));
+                        );
+                        return match order[..] {
+                            [event] => {
+                                Ok(vec![Failure { event, class: ErrorClass::Transient, reason }])
+                            }
+                            _ => Err(Error::retry(reason)),
+                        };
                     }
                 }
             }

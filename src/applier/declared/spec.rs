@@ -23,6 +23,10 @@ pub struct DeclaredApplierSpec {
     /// The messages to send after the event is committed.
     #[serde(default)]
     pub emit: Vec<EmitSpec>,
+    /// Events with the same value of this field are applied in order. Example: `":order_id"`.
+    pub ordering_key: Option<String>,
+    /// A number or time that sorts the waiting events of one key. Example: `":version"`.
+    pub order_by: Option<String>,
 }
 
 /// One statement, or several that run in this order.

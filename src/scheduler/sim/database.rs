@@ -4,8 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use super::model::{Event, MESSAGE_BYTES, new_message};
+use crate::event::{OrderingKey, Position};
 use crate::outcome::{HoldReason, NextTry, SUSPECT_DELIVERIES};
-use crate::scheduler::types::{HeldSummary, Message, Source};
+use crate::scheduler::types::{HeldSummary, Message, Source, Wake};
 
 const EVENT_COST: Duration = Duration::from_micros(20);
 /// The fixed CPU cost of a transaction, as a number of events.
@@ -20,6 +21,8 @@ const MAX_LEASE_JITTER: Duration = Duration::from_secs(30);
 const MAX_BACKOFF: Duration = Duration::from_secs(60);
 
 struct Row {
+    position: Option<Position>,
+    woken: bool,
     event_type: usize,
     next_try: Option<Instant>,
     attempts: u32,
@@ -32,6 +35,7 @@ pub struct Database {
     rows: BTreeMap<Event, Row>,
     /// By event type, ordered by the time of the next attempt.
     due: Vec<BTreeSet<(Instant, Event)>>,
+    by_key: BTreeSet<(OrderingKey, Event)>,
     running: u32,
 }
 
@@ -41,6 +45,7 @@ impl Database {
             claims: BTreeSet::new(),
             rows: BTreeMap::new(),
             due: vec![BTreeSet::new(); types],
+            by_key: BTreeSet::new(),
             running: 0,
         }
     }
@@ -87,6 +92,9 @@ impl Database {
 
     fn remove(&mut self, event: Event) -> Option<Row> {
         let row = self.rows.remove(&event)?;
+        if let Some(position) = &row.position {
+            self.by_key.remove(&(position.key.clone(), event));
+        }
         if let Some(at) = row.next_try {
             assert!(self.due[row.event_type].remove(&(at, event)));
         }
@@ -110,6 +118,12 @@ impl Database {
         let attempts = attempts.unwrap_or(0);
         let next_try = match reason.next_try() {
             NextTry::AtOnce => Some(now),
+            NextTry::AfterPause
+                if message.position.is_some()
+                    && self.rows.get(&event).is_none_or(|row| row.woken) =>
+            {
+                Some(now)
+            }
             NextTry::AfterPause => {
                 Some(now + Duration::from_secs(1 << attempts.min(6)).min(MAX_BACKOFF))
             }
@@ -119,6 +133,8 @@ impl Database {
         self.insert(
             event,
             Row {
+                position: message.position.clone(),
+                woken: false,
                 event_type,
                 next_try,
                 attempts,
@@ -132,6 +148,7 @@ impl Database {
         if let Some(at) = row.next_try {
             self.due[row.event_type].insert((at, event));
         }
+        self.by_key.extend(row.position.iter().map(|position| (position.key.clone(), event)));
         self.rows.insert(event, row);
     }
 
@@ -152,14 +169,45 @@ impl Database {
         let of_suspects = events.first().is_some_and(is_suspect);
         events.truncate(if of_suspects { MAX_SUSPECTS } else { count });
         events.retain(|event| is_suspect(event) == of_suspects);
+        self.lease_rows(events, now)
+    }
+
+    /// Returns the leased messages and the keys that have more due rows.
+    pub fn wake(&mut self, wake: &Wake, now: Instant) -> (Vec<Message<Event>>, Vec<OrderingKey>) {
+        let mut due = BTreeSet::new();
+        let committed = wake.committed.iter().map(|key| (key, true));
+        for (key, is_committed) in committed.chain(wake.rechecks.iter().map(|key| (key, false))) {
+            let events = self.by_key.range((key.clone(), 0)..=(key.clone(), Event::MAX));
+            for event in events.map(|(_, event)| *event).collect::<Vec<_>>() {
+                let mut row = self.remove(event).expect("an indexed event has a row");
+                row.woken |= is_committed;
+                if is_committed && row.deliveries == 0 {
+                    row.next_try = row.next_try.map(|_| now);
+                }
+                if row.next_try.is_some_and(|at| at <= now)
+                    && !wake.suspended_types.contains(&row.event_type)
+                {
+                    due.insert((key, row.position.as_ref().and_then(|it| it.rank), event));
+                }
+                self.insert(event, row);
+            }
+        }
+        let events = due.iter().take(wake.count).map(|(.., event)| *event).collect();
+        let remaining = due.into_iter().skip(wake.count).map(|(key, ..)| key.clone());
+        (self.lease_rows(events, now), remaining.collect())
+    }
+
+    fn lease_rows(&mut self, events: Vec<Event>, now: Instant) -> Vec<Message<Event>> {
         let lease = |event: Event| {
             let mut row = self.remove(event).expect("a due event has a row");
             row.attempts += 1;
+            row.woken = false;
             row.deliveries += 1;
             let mixed = (event ^ row.attempts << 20).wrapping_mul(2_654_435_761) >> 16;
             let next_try = now + LEASE + MAX_LEASE_JITTER * (mixed % 1_000) / 1_000;
             row.next_try = Some(next_try);
-            let message = new_message(event, event_type, Source::Table, next_try);
+            let message = new_message(event, row.event_type, Source::Table, next_try);
+            let message = Message { position: row.position.clone(), ..message };
             let (deliveries, has_failed) = (row.deliveries, row.has_failed);
             self.insert(event, row);
             Message { deliveries, has_failed, ..message }

@@ -6,5 +6,6 @@
 mod database;
 mod model;
 mod queue;
+mod routing;
 mod scenarios;
 mod world;

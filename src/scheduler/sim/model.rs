@@ -2,6 +2,7 @@
 
 use std::time::{Duration, Instant};
 
+use crate::event::Position;
 use crate::scheduler::types::{EventType, Message, Source};
 
 pub const MESSAGE_BYTES: usize = 1_000;
@@ -74,6 +75,9 @@ pub struct Faults {
 }
 
 pub struct EventRecord {
+    pub position: Option<Position>,
+    /// The event fails its guard until this other event is applied.
+    pub predecessor: Option<Event>,
     pub event_type: usize,
     pub sent_at: Instant,
     pub received_at: Option<Instant>,
@@ -104,6 +108,7 @@ pub fn new_message(
     Message {
         source,
         event_type: EventType::Known(event_type),
+        position: None,
         event_hash: u64::from(event),
         message_hash: u64::from(event),
         bytes: MESSAGE_BYTES,

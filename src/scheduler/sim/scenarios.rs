@@ -25,11 +25,11 @@ fn healthy(rate: f64) -> Workload {
     Workload { rate, fault_period: ALWAYS, ..Workload::default() }
 }
 
-fn queued(backlog: usize) -> Workload {
+pub fn queued(backlog: usize) -> Workload {
     Workload { backlog, ..healthy(0.0) }
 }
 
-fn plan(types: Vec<Workload>) -> Plan {
+pub fn plan(types: Vec<Workload>) -> Plan {
     Plan {
         seed: seed(),
         instances: 1,

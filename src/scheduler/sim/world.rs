@@ -201,6 +201,10 @@ impl World {
     }
 
     fn send(&mut self, event_type: usize) {
+        self.send_to(self.records.len() % self.queues.len(), event_type);
+    }
+
+    pub fn send_to(&mut self, queue: usize, event_type: usize) -> &mut EventRecord {
         let event = self.records.len() as Event;
         let is_backlog = self.instances.is_empty();
         let age = if is_backlog { self.plan.backlog_age } else { Duration::ZERO };
@@ -213,6 +217,8 @@ impl World {
         let hangs = self.chance(hanging);
         let applicable_at = if self.chance(early.0) { self.now + early.1 } else { self.now };
         self.records.push(EventRecord {
+            position: None,
+            predecessor: None,
             event_type,
             sent_at,
             received_at: None,
@@ -224,8 +230,8 @@ impl World {
             hangs,
             applicable_at,
         });
-        let queue = event as usize % self.queues.len();
         self.queues[queue].visible.push_back(event);
+        &mut self.records[event as usize]
     }
 
     fn tick(&mut self) {
@@ -287,6 +293,7 @@ impl World {
         let record = &self.records[event as usize];
         let mut message = new_message(event, record.event_type, Source::Queue(queue), visible_at);
         message.deliveries = record.deliveries;
+        message.position.clone_from(&record.position);
         Some(message)
     }
 
@@ -385,6 +392,17 @@ impl World {
             Command::Hold { messages } => {
                 let took = self.database.batch_time(messages.len() * 2) + self.plan.round_trip * 3;
                 self.schedule(took, move |world| world.hold(to, messages));
+            }
+            Command::WakeHeld(wake) => {
+                let took =
+                    self.database.batch_time(wake.committed.len() / 8) + self.plan.round_trip * 3;
+                self.schedule(took, move |world| {
+                    let is_up = world.is_alive(to) && !world.is_down();
+                    let (messages, remaining) =
+                        is_up.then(|| world.database.wake(&wake, world.now)).unzip();
+                    let remaining = remaining.unwrap_or_default();
+                    world.deliver(to, Input::Woken { wake, messages, remaining });
+                });
             }
             Command::ScanHeld => {
                 let summary = (!self.is_down()).then(|| self.database.scan(self.now));
@@ -518,6 +536,10 @@ impl World {
     }
 
     fn claim(&mut self, event: Event) -> Verdict {
+        let predecessor = self.records[event as usize].predecessor;
+        if predecessor.is_some_and(|predecessor| !self.database.has_claim(predecessor)) {
+            return Verdict::Failed;
+        }
         if !self.database.claim(event) {
             return Verdict::Duplicate;
         }
@@ -638,5 +660,6 @@ fn uses_connection(input: &Input<Event>) -> bool {
             | Input::Held { .. }
             | Input::Scanned { .. }
             | Input::Leased { .. }
+            | Input::Woken { .. }
     )
 }

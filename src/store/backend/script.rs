@@ -89,6 +89,14 @@ pub struct Failure {
     pub reason: String,
 }
 
+impl Failure {
+    /// Whether a statement changed an unexpected number of rows. Server-side blocks report that
+    /// with the same text as [`Step::wrong_count`].
+    pub fn is_wrong_count(&self) -> bool {
+        self.reason.starts_with("statement ") && self.reason.contains(" rows instead of ")
+    }
+}
+
 /// Forces a retry, because the values were converted for column types that have since changed.
 pub fn columns_changed() -> Error {
     Error::QueryBuilderError("a column's type changed after the statement was prepared".into())

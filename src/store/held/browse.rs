@@ -31,6 +31,8 @@ pub struct HeldMessage {
     pub failing_since: Option<NaiveDateTime>,
     pub cause: i64,
     pub element: Option<i32>,
+    #[diesel(deserialize_as = DecodedOption)]
+    pub ordering_key: Option<String>,
 }
 
 impl HeldMessage {
@@ -56,6 +58,8 @@ pub struct HeldBrief {
     pub first_held_at: NaiveDateTime,
     pub last_held_at: NaiveDateTime,
     pub next_try: Option<NaiveDateTime>,
+    #[diesel(deserialize_as = DecodedOption)]
+    pub ordering_key: Option<String>,
 }
 
 /// Selects held messages. The default matches every message.
@@ -64,6 +68,7 @@ pub struct HeldFilter {
     pub queue: Option<String>,
     pub event_type: Option<String>,
     pub cause: Option<i64>,
+    pub ordering_key: Option<String>,
     pub only_dead_letters: bool,
     /// Filters by whether a retry is scheduled.
     pub is_retrying: Option<bool>,
@@ -112,6 +117,9 @@ fn filtered<'a>(
     }
     if let Some(event_type) = &filter.event_type {
         query = query.filter(h::event_type.eq(storable(tx, event_type)?));
+    }
+    if let Some(key) = &filter.ordering_key {
+        query = query.filter(h::ordering_key.eq(storable(tx, key)?));
     }
     if let Some(cause) = filter.cause {
         query = query.filter(h::cause.eq(cause));

@@ -75,7 +75,8 @@ pub fn hold_messages(
     }
     if !rows.is_empty() {
         let texts = rows.iter_mut().flat_map(|row| {
-            let event = row.event_id.iter_mut().chain(&mut row.event_type);
+            let event =
+                row.event_id.iter_mut().chain(&mut row.event_type).chain(&mut row.ordering_key);
             event.chain([&mut row.message_id, &mut row.detail])
         });
         tx.backend().make_storable(texts.collect())?;

@@ -4,6 +4,7 @@ mod browse;
 mod cause;
 mod decision;
 mod insert;
+mod ordering;
 mod schedule;
 mod update;
 
@@ -14,6 +15,9 @@ pub use browse::{
 pub use cause::{HeldCause, assign_causes, held_causes};
 pub use decision::{Decision, HeldDecision, Operator, decisions, resolve_held};
 pub use insert::hold_messages;
+pub use ordering::{
+    KeyLease, keep_wakeups, keys_with_retries, lease_by_key, set_position, wake_keys,
+};
 pub use schedule::{
     HeldScan, lease_due_held, recheck_held_copies, reset_far_future_held, reset_retry_deadlines,
     scan_held, schedule_cause_retries,

@@ -127,7 +127,11 @@ pub fn lease_due_held(
         return Ok(Vec::new());
     }
     tx.backend().lease_held(&ids, lease.num_seconds())?;
-    h::table.filter(h::id.eq_any(ids)).order(h::id).select(HeldMessage::as_select()).load(tx)
+    h::table
+        .filter(h::id.eq_any(ids))
+        .order((h::first_held_at, h::id))
+        .select(HeldMessage::as_select())
+        .load(tx)
 }
 
 /// Makes up to `limit` messages of a cause due now and resets their failure history. Covers ids

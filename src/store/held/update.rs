@@ -75,6 +75,16 @@ impl<'a> HeldUpdate<'a> {
             in_doubt_since: None,
         }
     }
+
+    fn only_reschedules(&self) -> bool {
+        let row = self.message;
+        self.tries == 0
+            && self.in_doubt_since.is_none()
+            && self.reason.as_str() == row.reason
+            && self.detail == row.detail
+            && self.failing_since == row.failing_since
+            && self.event == row.event_id.as_deref().zip(row.event_type.as_deref())
+    }
 }
 
 /// Updates held messages. Skips a row whose reason was changed concurrently, unless the update
@@ -104,12 +114,18 @@ pub fn update_held(
         .iter_mut()
         .flat_map(|(id, event_type, detail)| id.iter_mut().chain(event_type).chain([detail]));
     tx.backend().make_storable(all.collect())?;
+    let mut rescheduled: BTreeMap<Option<NaiveDateTime>, Vec<i64>> = BTreeMap::new();
     for ((update, cause), (event_id, event_type, detail)) in updates.iter().zip(causes).zip(texts) {
         let (message, reason) = (update.message, update.reason.as_str());
         let Some((before, current_reason)) = locked.rows.get(&message.id) else { continue };
         // The new reason may already be stored, by an earlier call whose response was lost.
         let has_changed = *current_reason != message.reason && *current_reason != reason;
         if has_changed && update.in_doubt_since.is_none() {
+            continue;
+        }
+        // Rows that only get a new retry time share statements, which saves a round trip per row.
+        if !has_changed && cause.id == *before && update.only_reschedules() {
+            rescheduled.entry(update.next_try).or_default().push(message.id);
             continue;
         }
         diesel::update(h::table.find(message.id))
@@ -130,6 +146,10 @@ pub fn update_held(
             add_delta(&mut changes, *before, None, -1, -bytes);
             add_delta(&mut changes, cause.id, Some((cause, message.first_held_at)), 1, bytes);
         }
+    }
+    for (next_try, ids) in rescheduled {
+        let rows = h::table.filter(h::id.eq_any(ids));
+        diesel::update(rows).set((h::tries.eq(0), h::next_try.eq(next_try))).execute(tx)?;
     }
     apply_deltas(tx, consumer, &changes)
 }

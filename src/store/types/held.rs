@@ -34,4 +34,6 @@ pub struct NewHeldMessage {
     pub copies: i64,
     /// Filled in by `hold_messages`.
     pub cause: i64,
+    pub ordering_key: Option<String>,
+    pub order_rank: Option<i64>,
 }

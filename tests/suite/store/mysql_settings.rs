@@ -117,6 +117,8 @@ fn large_messages_work_with_4_mib_packets() {
         failing_since: None,
         copies: 1,
         cause: 0,
+        ordering_key: None,
+        order_rank: None,
     };
     store.transact_here(|tx| hold_messages(tx, "other", (0..5).map(held).collect())).unwrap();
     assert_eq!(copies_in("held_message", "body"), 5);

@@ -317,6 +317,8 @@ fn held_message() -> NewHeldMessage {
         failing_since: None,
         copies: 1,
         cause: 0,
+        ordering_key: None,
+        order_rank: None,
         element: None,
     }
 }

@@ -99,7 +99,7 @@ impl MessageOps for MysqlConnection {
     fn lease_held(&mut self, ids: &[i64], lease: i64) -> QueryResult<()> {
         let list = ids.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
         self.batch_execute(&format!(
-            "UPDATE held_message SET tries = tries + 1,
+            "UPDATE held_message SET tries = tries + 1, woken = 0,
                  next_try = UTC_TIMESTAMP(6) + INTERVAL ({lease} + id % 60) SECOND
              WHERE id IN ({list})"
         ))

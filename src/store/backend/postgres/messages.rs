@@ -55,7 +55,7 @@ impl MessageOps for PgConnection {
 
     fn lease_held(&mut self, ids: &[i64], lease: i64) -> QueryResult<()> {
         diesel::sql_query(
-            "UPDATE held_message SET tries = tries + 1,
+            "UPDATE held_message SET tries = tries + 1, woken = 0,
                  next_try = (clock_timestamp() AT TIME ZONE 'UTC')
                      + ($2 + id % 60) * interval '1 second'
              WHERE id = ANY ($1)",

@@ -60,7 +60,7 @@ impl MessageOps for SqliteConnection {
         for id in ids {
             let until = now + TimeDelta::seconds(lease + id % 60);
             diesel::update(h::table.find(id))
-                .set((h::tries.eq(h::tries + 1), h::next_try.eq(until)))
+                .set((h::tries.eq(h::tries + 1), h::woken.eq(0), h::next_try.eq(until)))
                 .execute(self)?;
         }
         Ok(())
