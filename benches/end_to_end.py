@@ -17,6 +17,7 @@ from contextlib import ExitStack, contextmanager, nullcontext
 from pathlib import Path
 
 import report
+import routing
 from parts import (ACCOUNTS, HAPAX, QUEUE, ROOT, TARGET, TOOL, Database, at_distance, configuration, drain, emulator, metric, middle, receiver, running,
                    send, sending, service, settled, tool, until)
 
@@ -32,7 +33,7 @@ COMMIT;
 """
 # With so many, each claim of a random id touches a page of its own.
 CLAIMS = {"postgres": 10_000_000, "mysql": 5_000_000, "sqlite": 10_000_000}
-PARTS = ("throughput", "duplicates", "latency", "growth", "backlog", "outbox", "watched", "micro")
+PARTS = ("throughput", "duplicates", "latency", "growth", "routing", "backlog", "outbox", "watched", "micro")
 
 
 def log(*words):
@@ -435,6 +436,7 @@ def measurements(quick, size, seconds, rounds, most_claims):
             "duplicates": lambda: in_turns(duplicates(size), rounds),
             "latency": lambda: latency(size, seconds, rounds, quick),
             "growth": lambda: growth(*(size, 10_000) if quick else (200_000, most_claims), rounds),
+            "routing": lambda: routing.measure(size, rounds, quick),
             "backlog": lambda: backlog(size if quick else 1_000_000),
             "outbox": lambda: outbox(size, rounds),
             "watched": lambda: watched(2 * size, 10_000 if quick else 5_000_000, rounds),

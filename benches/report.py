@@ -1,6 +1,7 @@
 """Turns results.json into a table (README.md) and plots (SVG)."""
 
 import matplotlib
+import routing
 
 matplotlib.use("svg")
 matplotlib.rcParams.update({"svg.hashsalt": "hapax", "font.size": 9, "axes.spines.top": False, "axes.spines.right": False})
@@ -184,6 +185,8 @@ def write(found, folder):
         lines += ["## Latency (PostgreSQL)", "", *latency(found["latency"]), ""]
     if "growth" in found:
         lines += ["## Scaling (PostgreSQL unless noted)", "", *growth(found["growth"])]
+    if "routing" in found:
+        lines += routing.report(found["routing"])
     if "outbox" in found:
         lines += ["## Outbox (PostgreSQL)", "", *outbox(found["outbox"]), ""]
     if "watched" in found:
