@@ -209,7 +209,7 @@ fn detail(delivery: &Delivery, reason: HoldReason) -> String {
         HoldReason::UnknownType => {
             let event_type = delivery.event.as_ref().map(|event| event.event_type.as_str());
             return format!(
-                "no applier here for the event type {:?}",
+                "this instance has no applier for the event type {:?}",
                 event_type.unwrap_or_default()
             );
         }

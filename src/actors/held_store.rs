@@ -41,7 +41,7 @@ pub struct HeldStore {
 pub type LastSummary = Arc<Mutex<Option<HeldSummary>>>;
 
 impl HeldStore {
-    /// Completed by [`Input::Held`].
+    /// Sends the result to the Router as [`Input::Held`].
     pub fn hold(self: &Arc<Self>, mut messages: Vec<(Message<Delivery>, HoldReason)>) {
         self.spawn(move |this| {
             for (message, reason) in &mut messages {
@@ -64,7 +64,7 @@ impl HeldStore {
         });
     }
 
-    /// Completed by [`Input::Leased`].
+    /// Sends the result to the Router as [`Input::Leased`].
     pub fn lease(self: &Arc<Self>, event_type: usize, count: usize, lease: Duration) {
         self.spawn(move |this| {
             let (messages, error_message) = match this.lease_due(event_type, count, lease) {
@@ -75,7 +75,7 @@ impl HeldStore {
         });
     }
 
-    /// Completed by [`Input::Scanned`]. A probe also checks that the database accepts writes.
+    /// Sends the result to the Router as [`Input::Scanned`]. A probe also checks that the database accepts writes.
     pub fn scan(self: &Arc<Self>, is_probe: bool) {
         self.spawn(move |this| {
             let result = this.query_due(is_probe);
@@ -98,7 +98,7 @@ impl HeldStore {
         });
     }
 
-    /// Completed by [`Input::Woken`].
+    /// Sends the result to the Router as [`Input::Woken`].
     pub fn wake(self: &Arc<Self>, wake: Wake) {
         self.spawn(move |this| {
             let (messages, remaining, error_message) = match this.wake_and_lease(&wake) {

@@ -20,7 +20,8 @@ pub struct Document<'t> {
 
 impl<'t> Document<'t> {
     pub fn parse(file: &Path, text: &'t str) -> Result<Self, ConfigError> {
-        let line = |at: usize| 1 + text[..at].matches('\n').count();
+        let newlines: Vec<usize> = text.match_indices('\n').map(|(at, _)| at).collect();
+        let line = |at: usize| 1 + newlines.partition_point(|newline| *newline < at);
         let root = DeTable::parse(text).map_err(|error| {
             // Displaying the error would quote the line, which may contain a secret.
             let line = error.span().map_or(1, |span| line(span.start));

@@ -17,7 +17,7 @@ pub const MAX_EVENT_TYPE_BYTES: usize = 255;
 pub struct DecodedEvent {
     /// The idempotency key: compared byte by byte, 1 to 512 bytes.
     pub id: String,
-    /// Selects the applier, 1 to 255 bytes.
+    /// The event type (1 to 255 bytes), which selects the applier.
     pub event_type: String,
     /// When the event happened, according to the producer.
     pub occurred_at: Option<DateTime<Utc>>,

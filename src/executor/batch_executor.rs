@@ -1,11 +1,14 @@
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex};
 
 use crate::applier::{AnyApplier, Registry};
 use crate::config::Config;
 use crate::outbox::OutboxWriter;
-use crate::store::{RetentionPolicy, Store, TransactionError, sync_retention_policy};
+use crate::store::{
+    RetentionPolicy, Store, TransactionError, event_type_number, retention_policies,
+    sync_retention_policy,
+};
 use crate::support::sync::lock;
 
 /// Applies the events of one type.
@@ -22,6 +25,8 @@ pub struct BatchExecutor {
     pub(super) saw_duplicates: AtomicBool,
     /// Cached copy. Each commit verifies that the policy is still current.
     policy: Mutex<Option<RetentionPolicy>>,
+    /// Loaded by the first executor that needs a policy, which saves one transaction per type.
+    initial_policies: Arc<Mutex<Option<HashMap<i32, RetentionPolicy>>>>,
 }
 
 impl BatchExecutor {
@@ -40,6 +45,7 @@ impl BatchExecutor {
             outbox: OutboxWriter::to_table(&[]),
             saw_duplicates: AtomicBool::new(false),
             policy: Mutex::new(None),
+            initial_policies: Arc::default(),
         }
     }
 
@@ -49,8 +55,21 @@ impl BatchExecutor {
         if let Some(policy) = &*cached {
             return Ok(policy.clone());
         }
-        let policy = sync_retention_policy(&self.store, &self.consumer, &self.event_type, None)?;
+        let policy = match self.take_initial_policy()? {
+            Some(policy) => policy,
+            None => sync_retention_policy(&self.store, &self.consumer, &self.event_type, None)?,
+        };
         Ok(cached.insert(policy).clone())
+    }
+
+    fn take_initial_policy(&self) -> Result<Option<RetentionPolicy>, TransactionError> {
+        let is_loaded = lock(&self.initial_policies).is_some();
+        if !is_loaded {
+            let all = self.store.read_here(|tx| retention_policies(tx, &self.consumer))?;
+            lock(&self.initial_policies).get_or_insert(all);
+        }
+        let number = event_type_number(&self.consumer, &self.event_type);
+        Ok(lock(&self.initial_policies).as_mut().and_then(|all| all.remove(&number)))
     }
 
     /// Reloads the policy and returns whether it has changed.
@@ -66,10 +85,12 @@ pub fn executors(
     registry: &Registry,
     outbox: &OutboxWriter,
 ) -> BTreeMap<String, Arc<BatchExecutor>> {
+    let initial_policies = Arc::default();
     let executor = |(event_type, applier): (&str, &Arc<_>)| {
         let (applier, store) = (Arc::clone(applier), store.clone());
         let mut executor = BatchExecutor::new(&config.consumer, event_type, applier, store);
         executor.keeps_payloads = config.payloads.keep.iter().any(|kept| kept == event_type);
+        executor.initial_policies = Arc::clone(&initial_policies);
         executor.outbox = outbox.clone();
         (event_type.to_owned(), Arc::new(executor))
     };

@@ -54,6 +54,11 @@ impl BatchSizer {
         Self { size: 1, max_size, costs: [Duration::ZERO; COST_SAMPLES] }
     }
 
+    /// Replaces the first size, which is one event.
+    pub fn start_at(&mut self, size: usize) {
+        self.size = size.min(self.max_size);
+    }
+
     pub fn size(&self) -> usize {
         self.size
     }

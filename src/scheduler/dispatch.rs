@@ -12,6 +12,8 @@ use super::types::{Command, Wake};
 const BATCH_TIMEOUT_DIVISOR: u32 = 10;
 /// A single event gets a longer timeout, so that slow statements can succeed.
 const SINGLE_TIMEOUT_DIVISOR: u32 = 2;
+/// With many busy types, measuring each one on a single event would cost too many transactions.
+const FIRST_BATCH_WITH_MANY_TYPES: usize = 16;
 
 impl<B: Clone> Scheduler<B> {
     /// Returns the next command. Call repeatedly until it returns `None`.
@@ -104,6 +106,9 @@ impl<B: Clone> Scheduler<B> {
 
     fn begin_batch(&mut self, event_type: usize) -> Option<Command<B>> {
         let type_queue = &mut self.types[event_type];
+        if !type_queue.is_measured && self.index.with_work.len() > MANY_TYPES {
+            type_queue.sizer.start_at(FIRST_BATCH_WITH_MANY_TYPES);
+        }
         let is_serial = type_queue.serial_mode.is_active();
         let Group { messages, was_down, .. } =
             type_queue.begin(&mut self.lanes, self.now, self.database.network_overhead())?;

@@ -17,6 +17,8 @@ use crate::store::{
 };
 
 const CONNECT_RETRY_DELAY: Duration = Duration::from_secs(1);
+/// How many event types are registered together at startup.
+const TYPES_PER_TRANSACTION: usize = 64;
 /// Interval between log lines while the database is unreachable.
 const REMINDER_INTERVAL: Duration = Duration::from_secs(60);
 
@@ -190,7 +192,24 @@ pub(crate) fn check_retention(
     retention: &[Retention],
     mode: RetentionMode,
 ) -> Result<(), ServiceError> {
-    for event_type in types {
+    let has_rule = |name: &&String| retention.iter().any(|rule| rule.event_type == **name);
+    let (mut singly, plain): (Vec<&String>, Vec<_>) = types.iter().partition(has_rule);
+    for chunk in plain.chunks(TYPES_PER_TRANSACTION) {
+        let register = |tx: &mut DbConnection| {
+            chunk
+                .iter()
+                .try_for_each(|name| ensure_retention_policy(tx, consumer, name, None).map(drop))
+        };
+        let registered = match mode {
+            RetentionMode::Commit => store.transact_here(register),
+            RetentionMode::DryRun => store.rehearse(register),
+        };
+        // Another instance may be registering the same types.
+        if registered.is_err() {
+            singly.extend(chunk);
+        }
+    }
+    for event_type in singly {
         let rule = retention.iter().find(|rule| rule.event_type == *event_type);
         let configured = rule.map(|rule| rule.event_time.to_string());
         let event_time = configured.as_deref();

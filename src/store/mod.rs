@@ -62,7 +62,7 @@ pub use pool::{Store, StoreError, TransactionError};
 pub(crate) use queue::{record_id_settings, recorded_id_settings};
 pub(crate) use retention::{
     RetentionPolicy, advance_horizon, delete_claims, ensure_retention_policy, event_types,
-    lock_event_type, sync_retention_policy,
+    lock_event_type, retention_policies, sync_retention_policy,
 };
 pub(crate) use scratch::Scratch;
 pub(crate) use server::{connection_limit, server_time_zone, server_warnings};

@@ -1,6 +1,8 @@
 //! Retention policies of event types. They are stored in the database, and the stored policy
 //! overrides each instance's configuration.
 
+use std::collections::HashMap;
+
 use chrono::{NaiveDateTime, TimeDelta};
 use diesel::prelude::*;
 
@@ -88,6 +90,16 @@ pub fn ensure_retention_policy(
         }
     }
     Ok(RetentionPolicy { event_time: event_time.map(str::to_owned), horizon: None })
+}
+
+/// The policies of all of a consumer's event types, by [`event_type_number`].
+pub fn retention_policies(
+    tx: &mut DbConnection,
+    consumer: &str,
+) -> QueryResult<HashMap<i32, RetentionPolicy>> {
+    let rows =
+        t::table.filter(t::consumer.eq(consumer)).select((t::id, (t::event_time, t::horizon)));
+    Ok(rows.load::<(i32, RetentionPolicy)>(tx)?.into_iter().collect())
 }
 
 /// Locks the event type's row until the transaction ends.

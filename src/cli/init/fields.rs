@@ -119,7 +119,7 @@ pub struct Record<'a> {
 }
 
 impl<'a> Record<'a> {
-    /// `outer` is the enclosing message of a split element.
+    /// If `json` came from `envelope.split`, `outer` is the whole message.
     pub fn new(json: &'a Json<'a>, outer: Option<&'a Json<'a>>) -> Self {
         let mut fields = Vec::new();
         flatten(json, "", 1, &mut fields);

@@ -35,7 +35,7 @@ const REMOVED: &[&str] = &[
 
 /// In MariaDB's ORACLE mode, `BEGIN` opens a block, so diesel cannot start a transaction.
 pub(super) fn disable_oracle_parser(connection: &mut MysqlConnection) -> QueryResult<()> {
-    // ORACLE implies ANSI_QUOTES. An empty replacement would be NULL under EMPTY_STRING_IS_NULL.
+    // Replace ORACLE with ANSI_QUOTES (already set), since EMPTY_STRING_IS_NULL makes '' NULL.
     connection.batch_execute("SET SESSION sql_mode = REPLACE(@@sql_mode, 'ORACLE', 'ANSI_QUOTES')")
 }
 
