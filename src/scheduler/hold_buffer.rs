@@ -76,8 +76,8 @@ impl<B> HoldBuffer<B> {
         self.pending.len() >= MAX_BATCH_MESSAGES && !self.is_full()
     }
 
-    /// Adds a message and resets its delivery count. The count is not reset for suspected poison
-    /// messages or for leased rows that were not attempted.
+    /// Adds a message and resets its delivery count. Suspected poison messages and unattempted
+    /// leased rows keep their count.
     pub fn push(&mut self, mut message: Message<B>, reason: HoldReason, now: Instant) {
         let is_untried = reason.next_try() == NextTry::AtOnce;
         message.deliveries = match message.source {

@@ -49,8 +49,11 @@ impl<B: Clone> Scheduler<B> {
     fn should_linger(&self, queue: &TypeQueue<B>) -> bool {
         let types = self.index.with_work.len();
         let is_live = |(source, _)| matches!(source, Source::Queue(index) if self.queues[index].is_caught_up());
+        // At the end of a backlog, all polls wait for messages and no new poll starts.
+        let is_flowing =
+            |queue: &Poller| queue.has_backlog() && self.now < queue.polled_at + MIN_LINGER;
         if types <= self.settings.connections
-            || !self.queues.iter().any(Poller::has_backlog)
+            || !self.queues.iter().any(is_flowing)
             || self.drain_until.is_some()
             || !self.has_capacity_to_poll()
             || queue.waiting.sources().any(is_live)
