@@ -47,6 +47,15 @@ groups:
           summary: "Event type {{ $labels.event_type }} is suspended (circuit breaker open) or paused"
           description: "Its events are held until it recovers or is resumed. Run `hapax pause` to list paused types. See `hapax held causes` or the admin UI for errors."
 
+      # Ordered events that fail their guards do not open the circuit breaker.
+      - alert: HapaxTypeBlocked
+        expr: max by (job, event_type) (hapax_blocked_event_type) == 1
+        for: 10m
+        labels: { severity: ticket }
+        annotations:
+          summary: "Event type {{ $labels.event_type }} is blocked"
+          description: "Its events keep failing and none succeeds. Run `hapax held causes` and look for a missing predecessor or a wrong statement."
+
       # All instances count the same table.
       - alert: HapaxNeedsDecision
         expr: >

@@ -14,6 +14,7 @@ tests:
       - { series: 'hapax_oldest_message_age_seconds{job="hapax",instance="a",queue="orders"}', values: '3000x30' }
       - { series: 'hapax_oldest_message_age_limit_seconds{job="hapax",instance="a",queue="orders"}', values: '3600x30' }
       - { series: 'hapax_closed_event_type{job="hapax",instance="a",event_type="order.paid"}', values: '0x30' }
+      - { series: 'hapax_blocked_event_type{job="hapax",instance="a",event_type="order.paid"}', values: '0x30' }
       - { series: 'hapax_held_messages_now{job="hapax",instance="a",reason="failing"}', values: '7x30' }
       - { series: 'hapax_held_messages_now{job="hapax",instance="a",reason="conflict"}', values: '0x30' }
       - { series: 'hapax_held_message_oldest_age_seconds{job="hapax",instance="a",reason="failing"}', values: '0+60x30' }
@@ -28,6 +29,7 @@ tests:
       - { eval_time: 25m, alertname: HapaxNotPolled }
       - { eval_time: 25m, alertname: HapaxFallsBehind }
       - { eval_time: 25m, alertname: HapaxTypeClosed }
+      - { eval_time: 25m, alertname: HapaxTypeBlocked }
       - { eval_time: 25m, alertname: HapaxNeedsDecision }
       - { eval_time: 25m, alertname: HapaxFails }
       - { eval_time: 25m, alertname: HapaxUnsent }
@@ -44,6 +46,7 @@ tests:
       - { series: 'hapax_oldest_message_age_seconds{job="hapax",instance="a",queue="orders"}', values: '2000+10x20 2200x40' }
       - { series: 'hapax_oldest_message_age_limit_seconds{job="hapax",instance="a",queue="orders"}', values: '3600x60' }
       - { series: 'hapax_closed_event_type{job="hapax",instance="a",event_type="order.paid"}', values: '1x20 0x40' }
+      - { series: 'hapax_blocked_event_type{job="hapax",instance="a",event_type="order.paid"}', values: '1x20 0x40' }
       - { series: 'hapax_held_messages_now{job="hapax",instance="a",reason="conflict"}', values: '3x20 0x40' }
       - { series: 'hapax_held_messages_now{job="hapax",instance="b",reason="conflict"}', values: '3x20 0x40' }
       - { series: 'hapax_held_message_oldest_age_seconds{job="hapax",instance="a",reason="failing"}', values: '3300+60x20 0x40' }
@@ -121,11 +124,19 @@ tests:
             exp_annotations:
               summary: "Actors on a are restarting repeatedly"
               description: "See /status for the last exit reason."
+      - eval_time: 15m
+        alertname: HapaxTypeBlocked
+        exp_alerts:
+          - exp_labels: { severity: ticket, job: hapax, event_type: order.paid }
+            exp_annotations:
+              summary: "Event type order.paid is blocked"
+              description: "Its events keep failing and none succeeds. Run `hapax held causes` and look for a missing predecessor or a wrong statement."
       - { eval_time: 50m, alertname: HapaxDown }
       - { eval_time: 50m, alertname: HapaxNotReady }
       - { eval_time: 50m, alertname: HapaxNotPolled }
       - { eval_time: 50m, alertname: HapaxFallsBehind }
       - { eval_time: 50m, alertname: HapaxTypeClosed }
+      - { eval_time: 50m, alertname: HapaxTypeBlocked }
       - { eval_time: 50m, alertname: HapaxNeedsDecision }
       - { eval_time: 50m, alertname: HapaxFails }
       - { eval_time: 50m, alertname: HapaxUnsent }

@@ -1,6 +1,6 @@
 //! Describes health issues for operators, and logs when each one starts and ends.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::messages::Completion;
 use crate::scheduler::{Input, Status, TypeStatus, Unready};
@@ -38,6 +38,7 @@ pub struct Health {
     last_queue_errors: Vec<String>,
     logged_issues: BTreeMap<Component, String>,
     logged_hung_count: usize,
+    logged_blocked_types: BTreeSet<usize>,
 }
 
 impl Health {
@@ -89,6 +90,21 @@ impl Health {
             }
         }
         self.logged_issues = issues;
+        self.log_blocked_types(status);
+    }
+
+    fn log_blocked_types(&mut self, status: &Status) {
+        for (index, (event_type, state)) in self.event_types.iter().zip(&status.types).enumerate() {
+            if state.is_blocked && self.logged_blocked_types.insert(index) {
+                tracing::warn!(
+                    event_type,
+                    "event type blocked: its events keep failing; run `hapax held causes` and \
+                     look for a missing predecessor or a wrong statement"
+                );
+            } else if !state.is_blocked && self.logged_blocked_types.remove(&index) {
+                tracing::info!(event_type, "event type no longer blocked");
+            }
+        }
     }
 
     /// These names are keys in the health endpoints' JSON and must not change.

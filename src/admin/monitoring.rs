@@ -10,6 +10,7 @@ use super::auth::AuthError;
 use super::response::{forbidden_host, json_response, text};
 use super::state::{AppState, RuntimeHandles, ServiceState};
 use crate::actors::ActorState;
+use crate::scheduler::{SHARDS, TypeStatus};
 
 /// Skips authentication, so that an invalid token cannot delay a liveness probe.
 pub async fn livez() -> HttpResponse {
@@ -87,7 +88,28 @@ struct RunningStatus {
     queues: Vec<QueueStatus>,
     /// Event types that are suspended or paused. Their events are held without an attempt.
     closed_event_types: Option<Vec<String>>,
+    /// Event types whose ordered events have been failing for a minute without any success.
+    blocked_event_types: Option<Vec<String>>,
+    shards: Option<ShardStatus>,
+    ordering: Option<OrderingStatus>,
     pool: PoolStatus,
+}
+
+#[derive(Serialize, JsonSchema)]
+struct ShardStatus {
+    per_event_type: usize,
+    /// Shards with a transaction in flight, over all event types.
+    busy: usize,
+    /// Events that were passed over because their shard was busy.
+    waiting_events: usize,
+}
+
+#[derive(Serialize, JsonSchema)]
+struct OrderingStatus {
+    /// Ordering keys with an event in memory.
+    keys: usize,
+    /// Events in memory that wait behind another event of their key. Excludes held events.
+    waiting_events: usize,
 }
 
 #[derive(Serialize, JsonSchema)]
@@ -137,13 +159,24 @@ async fn running_status(queues: &[String], runtime: &RuntimeHandles) -> RunningS
         restarts: actor.restarts,
         last_ending: actor.last_ending,
     });
+    let types_where = |matches: fn(&TypeStatus) -> bool| {
+        let types = runtime.event_types.iter().zip(&scheduler.as_ref()?.types);
+        Some(types.filter(|(_, status)| matches(status)).map(|(name, _)| name.clone()).collect())
+    };
     RunningStatus {
         actors: actors.collect(),
         messages_in_memory: scheduler.as_ref().map(|status| status.in_memory),
         queues: queues.map(|(queue, &in_flight)| QueueStatus { queue, in_flight }).collect(),
-        closed_event_types: scheduler.map(|status| {
-            let types = runtime.event_types.iter().zip(status.types);
-            types.filter(|(_, status)| status.is_suspended).map(|(name, _)| name.clone()).collect()
+        closed_event_types: types_where(|status| status.is_suspended),
+        blocked_event_types: types_where(|status| status.is_blocked),
+        shards: scheduler.as_ref().map(|status| ShardStatus {
+            per_event_type: SHARDS,
+            busy: status.busy_shards,
+            waiting_events: status.waiting_for_shard,
+        }),
+        ordering: scheduler.as_ref().map(|status| OrderingStatus {
+            keys: status.ordering_keys,
+            waiting_events: status.waiting_for_key,
         }),
         pool: PoolStatus { connections, idle },
     }

@@ -57,6 +57,8 @@ pub const AFTER: Param =
 pub const CAUSE: Param = required::<CauseId>("cause", "A cause ID from `/held`.");
 pub const CAUSE_ID: Param = Param { name: "id", ..CAUSE };
 pub const CAUSE_FILTER: Param = optional::<CauseId>("cause", "Export only this cause.");
+pub const ORDERING_KEY: Param =
+    required::<Text>("key", "The value of the ordering key, compared byte by byte.");
 pub const LAST: Param =
     required::<Id>("last", "The newest message to retry: `last` from `/held/cause/{id}`.");
 pub const EVENT: Param = required::<EventId>("event", "The event ID, compared byte by byte.");

@@ -106,6 +106,9 @@ fn page_endpoints() -> Vec<Endpoint> {
             .details("One `HeldExport` per line, oldest first. An error aborts the response.")
             .params(&[CAUSE_FILTER])
             .returns::<String>("application/jsonl"),
+        page("/held/search", held::search)
+            .doc("heldByKey", "List up to 50 held messages of an ordering key, oldest first")
+            .params(&[ORDERING_KEY, AFTER]),
         page("/held/cause/{id}", held::show_cause)
             .doc("heldByCause", "List the messages held for a cause, oldest first")
             .params(&[CAUSE_ID, AFTER])

@@ -75,6 +75,8 @@ pub struct HeldBrief {
     /// Null if the body is not a valid event.
     event_id: Option<String>,
     event_type: Option<String>,
+    /// The value of the applier's `ordering_key`, if any.
+    ordering_key: Option<String>,
     reason: Reason,
     detail: String,
     /// The number of copies received.
@@ -97,6 +99,7 @@ macro_rules! brief {
             queue: $row.queue.clone(),
             event_id: $row.event_id.clone(),
             event_type: $row.event_type.clone(),
+            ordering_key: $row.ordering_key.clone(),
             reason: Reason($row.reason.clone()),
             detail: $row.detail.clone(),
             copies: $row.copies,

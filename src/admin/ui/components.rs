@@ -75,6 +75,10 @@ pub fn event_link(id: &str) -> Markup {
     html! { a href={ "/event?id=" (url_encode(id)) } { code { (id) } } }
 }
 
+pub fn key_link(key: &str) -> Markup {
+    html! { a href={ "/held/search?key=" (url_encode(key)) } { code { (key) } } }
+}
+
 pub fn target_link(name: &str) -> Markup {
     html! { a href={ "/outbox/to/" (url_encode(name)) } { (name) } }
 }

@@ -61,6 +61,7 @@ texts! {
     waiting: "waiting", "等待中";
     state: "state", "状态";
     normal: "normal", "正常";
+    blocked: "blocked", "受阻";
     suspended: "suspended", "已熔断";
     type_failing: "failing", "失败中";
     has_dead_letters: "has dead letters", "有死信";
@@ -152,6 +153,10 @@ texts! {
         check the database for slow statements.",
         "照此速度，消息将在 {}后开始被过期删除。请增加实例，或排查数据库中的慢语句。";
     issue_failing: "Events of type {} are failing.", "{} 类型的事件应用失败。";
+    issue_blocked: "Event type {} is blocked.", "事件类型 {} 受阻。";
+    issue_blocked_advice: "Its events have been failing for over a minute, and none has succeeded. \
+        Look for a missing predecessor or a wrong statement.",
+        "该类型的事件已持续失败超过一分钟，且无一成功。请检查是否缺少前序事件，或语句是否有误。";
     issue_suspended: "Event type {} is suspended.", "事件类型 {} 已熔断。";
     issue_suspended_advice: "Repeated failures opened the circuit breaker. One event is retried \
         periodically, and the rest follow when it succeeds.",
@@ -283,6 +288,8 @@ texts! {
     result: "Result", "结果";
     back: "Back", "返回";
 
+    held_by_key: "Held messages by ordering key", "按顺序键查询暂存消息";
+    nothing_held_for_key: "No held messages have this ordering key.", "没有使用该顺序键的暂存消息。";
     search_intro: "Enter an event ID to see whether the event was applied.",
         "事件是否已应用？请输入事件 ID。";
     event_id: "Event ID", "事件 ID";

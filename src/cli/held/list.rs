@@ -55,7 +55,7 @@ pub fn list(db: &Database, ListArgs { filter, listing }: &ListArgs) -> Result {
     let filter = filter.filter();
     let read = |limit| db.read(|tx, consumer| list_held(tx, consumer, &filter, limit));
     let headings =
-        ["ID", "REASON", "QUEUE", "TYPE", "EVENT", "COPIES", "HELD SINCE", "NEXT ATTEMPT"];
+        ["ID", "REASON", "QUEUE", "TYPE", "EVENT", "COPIES", "HELD SINCE", "NEXT ATTEMPT", "KEY"];
     if listing.print(
         read,
         |message| json::to_value(json::HeldMessage::from(message)),
@@ -75,7 +75,7 @@ fn or_dash(text: &Option<String>) -> String {
     text.as_deref().unwrap_or("-").to_owned()
 }
 
-fn row(message: &HeldMessage) -> [String; 8] {
+fn row(message: &HeldMessage) -> [String; 9] {
     [
         message.id.to_string(),
         message.reason.clone(),
@@ -85,6 +85,7 @@ fn row(message: &HeldMessage) -> [String; 8] {
         message.copies.to_string(),
         format_time(message.first_held_at),
         describe_next_attempt(message),
+        or_dash(&message.ordering_key),
     ]
 }
 

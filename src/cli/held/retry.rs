@@ -23,7 +23,7 @@ pub struct RetryArgs {
     /// Message ids from `hapax held list`
     #[arg(
         required_unless_present = "all",
-        conflicts_with_all = ["all", "queue", "event_type", "reason", "cause", "for_a_person", "state", "older_than"]
+        conflicts_with_all = ["all", "queue", "event_type", "key", "reason", "cause", "for_a_person", "state", "older_than"]
     )]
     ids: Vec<i64>,
     /// Retry all messages that match the filters

@@ -19,6 +19,9 @@ pub struct FilterArgs {
     /// Only messages of this event type
     #[arg(long = "type", value_name = "EVENT_TYPE")]
     event_type: Option<String>,
+    /// Only messages with this value of the applier's ordering_key, such as an order id
+    #[arg(long, allow_negative_numbers = true)]
+    key: Option<String>,
     /// Only messages held for this reason
     #[arg(long, value_parser = parse_reason)]
     reason: Option<&'static str>,
@@ -52,6 +55,7 @@ impl FilterArgs {
             queue: self.queue.clone(),
             event_type: self.event_type.clone(),
             cause: self.cause,
+            ordering_key: self.key.clone(),
             only_dead_letters: self.for_a_person,
             is_retrying: self.state.as_ref().map(|state| state == "retrying"),
             reason: self.reason,

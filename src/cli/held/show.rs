@@ -39,6 +39,9 @@ fn print(comparison: &HeldComparison) {
         println!("  element {index} of message {}", printable(&message.message_id));
     }
     println!("  {}", printable(&message.detail));
+    if let Some(key) = &message.ordering_key {
+        println!("  ordering key: {}", printable(key));
+    }
     println!("  held since {}", format_time(message.first_held_at));
     println!("  last updated {}", format_time(message.last_held_at));
     println!("  next attempt: {}", describe_next_attempt(message));

@@ -2,9 +2,10 @@ use maud::{Markup, html};
 use schemars::JsonSchema;
 use serde::Serialize;
 
+use super::table::message_table;
 use crate::admin::ui::components::{
-    PAGE_SIZE, block_implicit_submit, bulk_buttons, cause_list, event_link, held_next_attempt,
-    needs_attention, read_only_notice, reason_texts, select_all, select_message, tag, truncate,
+    PAGE_SIZE, block_implicit_submit, bulk_buttons, cause_list, needs_attention, read_only_notice,
+    reason_texts, tag,
 };
 use crate::admin::ui::context::{PageContext, PageError};
 use crate::admin::ui::format::number;
@@ -60,6 +61,8 @@ fn render_causes(ctx: &PageContext, causes: &[HeldCause]) -> Markup {
         causes.iter().partition(|cause| needs_attention(&cause.reason));
     html! {
         div.headline { h1 { (t.held) } p.muted { (t.held_intro) } }
+        // The form has its own page, because refreshing this page would clear the input.
+        p { a href="/held/search" { (t.held_by_key) } }
         @if causes.is_empty() {
             p.empty { (t.nothing_held) br; span.muted { (t.nothing_held_hint) } }
         }
@@ -115,7 +118,7 @@ fn render_cause(ctx: &PageContext, cause: &HeldCause, found: &[HeldBrief], last:
             (block_implicit_submit())
             (ctx.csrf_field())
             input type="hidden" name="cause" value=(cause.id);
-            (message_table(ctx, shown))
+            (message_table(ctx, shown, ctx.is_operator()))
             @if ctx.is_operator() { (bulk_buttons(t, "/held/discard")) }
         }
         p { a href={ "/held/export?cause=" (cause.id) } download="held.jsonl" { (t.export) } }
@@ -135,26 +138,4 @@ fn can_be_scheduled(cause: &HeldCause) -> bool {
     let is_retryable =
         |reason: HoldReason| !reason.needs_word() && reason.next_try() != NextTry::AtOnce;
     cause.event_type.is_some() && HoldReason::named(&cause.reason).is_some_and(is_retryable)
-}
-
-fn message_table(ctx: &PageContext, shown: &[HeldBrief]) -> Markup {
-    let t = ctx.texts;
-    html! {
-        div.scroll { table.messages {
-            thead { tr {
-                @if ctx.is_operator() { td { (select_all(t)) } }
-                th.number scope="col" { (t.message) }
-                th scope="col" { (t.event) } th scope="col" { (t.details) }
-                th scope="col" { (t.first_held) } th scope="col" { (t.next_attempt) }
-            } }
-            tbody { @for message in shown { tr {
-                @if ctx.is_operator() { td { (select_message(t, message.id)) } }
-                td.number { a href={ "/held/" (message.id) } { (message.id) } }
-                td { @if let Some(id) = &message.event_id { (event_link(id)) } }
-                td.detail { (truncate(&message.detail)) }
-                td { (ctx.relative_time(message.first_held_at)) }
-                td { (held_next_attempt(ctx, message.next_try, &message.reason)) }
-            } } }
-        } }
-    }
 }

@@ -1,8 +1,8 @@
 use maud::{Markup, html};
 
 use crate::admin::ui::components::{
-    decision_list, event_link, held_next_attempt, note_field, read_only_notice, reason_texts, tag,
-    truncate,
+    decision_list, event_link, held_next_attempt, key_link, note_field, read_only_notice,
+    reason_texts, tag, truncate,
 };
 use crate::admin::ui::context::{PageContext, PageError};
 use crate::admin::ui::format::number;
@@ -50,6 +50,9 @@ fn render(ctx: &PageContext, comparison: &HeldComparison) -> Markup {
             }
             @if let Some(event_type) = &message.event_type {
                 div { dt { (t.event_type) } dd { code { (event_type) } } }
+            }
+            @if let Some(key) = &message.ordering_key {
+                div { dt { (t.ordering_key) } dd { (key_link(key)) } }
             }
             div { dt { (t.copies) } dd { (number(message.copies)) } }
             div { dt { (t.first_held) } dd { (ctx.relative_time(message.first_held_at)) } }

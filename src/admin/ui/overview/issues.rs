@@ -114,6 +114,8 @@ fn failing_type(ctx: &PageContext, snapshot: &Snapshot, event_type: &TypeState) 
         .is_some_and(|cause| (ctx.now - cause.first_held_at).num_seconds() > FAILURE_GRACE_SECONDS);
     let (text, advice) = if event_type.is_suspended {
         (t.issue_suspended, t.issue_suspended_advice)
+    } else if event_type.is_blocked {
+        (t.issue_blocked, t.issue_blocked_advice)
     } else if is_persistent {
         (t.issue_failing, t.failing_advice)
     } else {

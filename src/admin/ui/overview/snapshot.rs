@@ -37,6 +37,7 @@ pub struct TypeState {
     pub applied: u64,
     pub waiting: usize,
     pub is_suspended: bool,
+    pub is_blocked: bool,
 }
 
 pub struct TargetState {
@@ -108,6 +109,7 @@ impl Snapshot {
                 applied: info.metrics.applied(name),
                 waiting: status.map_or(0, |status| status.waiting),
                 is_suspended: status.is_some_and(|status| status.is_suspended),
+                is_blocked: status.is_some_and(|status| status.is_blocked),
             }
         });
         let outgoing = tables.as_ref().map_or(&[][..], |tables| &tables.outgoing);

@@ -48,6 +48,8 @@ struct EventType {
     is_paused: bool,
     /// Whether the type is suspended or paused. Its events are then held without an attempt.
     is_closed: bool,
+    /// Whether the type's ordered events have been failing for a minute without any success.
+    is_blocked: bool,
     /// Events applied since the service started.
     applied: u64,
     waiting: usize,
@@ -98,6 +100,7 @@ impl Summary {
             event_type: state.name.clone(),
             is_paused: snapshot.pause(&PauseSubject::EventType(state.name.clone())).is_some(),
             is_closed: state.is_suspended,
+            is_blocked: state.is_blocked,
             applied: state.applied,
             waiting: state.waiting,
         });

@@ -21,6 +21,8 @@ impl Snapshot {
             subject: PauseSubject::EventType(event_type.name.clone()),
             state: if event_type.is_suspended {
                 Err(t.suspended)
+            } else if event_type.is_blocked {
+                Err(t.blocked)
             } else if self.top_failure(&event_type.name).is_some() {
                 Err(t.type_failing)
             } else {
