@@ -7,16 +7,19 @@ use actix::prelude::*;
 
 use super::delivery::Delivery;
 use super::messages::{Apply, Completion};
-use crate::executor::{BatchExecutor, Candidate, EventOutcome, HeldSource, apply_batch};
+use crate::executor::{
+    BatchExecutor, Candidate, EventOutcome, HeldSource, apply_batch, is_skipped,
+};
 use crate::outcome::{HoldReason, Verdict};
 use crate::scheduler::{Input, Message, Source};
-use crate::telemetry::{Observation, Observer};
+use crate::telemetry::{Observation, Observer, OnSkipped, SkippedEvent};
 
 /// Runs each batch on a blocking thread. The scheduler limits how many run concurrently.
 pub struct Applier {
     pub executor: Arc<BatchExecutor>,
     pub router: Recipient<Completion>,
     pub observer: Observer,
+    pub on_skipped: OnSkipped,
 }
 
 impl Actor for Applier {
@@ -29,7 +32,7 @@ impl Handler<Apply> for Applier {
     fn handle(&mut self, apply: Apply, _: &mut Self::Context) {
         let Apply { batch, messages, timeout } = apply;
         let (executor, observer) = (self.executor.clone(), self.observer.clone());
-        let router = self.router.clone();
+        let (router, on_skipped) = (self.router.clone(), self.on_skipped.clone());
         // The task outlives the actor, so the Router gets the result even if the actor stops.
         tokio::task::spawn_blocking(move || {
             let started_at = Instant::now();
@@ -42,7 +45,7 @@ impl Handler<Apply> for Applier {
                 .collect();
             let verdicts = apply_batch(&executor, &candidates, timeout);
             drop(candidates);
-            observe(&executor, &observer, &messages, &verdicts, started_at.elapsed());
+            observe(&executor, &observer, &on_skipped, &messages, &verdicts, started_at.elapsed());
             let error_message = verdicts
                 .iter()
                 .find(|(verdict, _)| verdict.is_database_error())
@@ -88,6 +91,7 @@ fn record_outcome(
 fn observe(
     executor: &BatchExecutor,
     observer: &Observer,
+    on_skipped: &OnSkipped,
     messages: &[Message<Delivery>],
     verdicts: &[EventOutcome],
     took: Duration,
@@ -99,11 +103,15 @@ fn observe(
     if events > 0 {
         observer(&Observation::Committed { event_type, events, took });
     }
-    for (message, (verdict, reason)) in messages.iter().zip(verdicts) {
+    for (message, outcome @ (verdict, reason)) in messages.iter().zip(verdicts) {
         let Ok(event) = &message.body.event else { continue };
         let (event_id, message_id) = (event.id.as_str(), message.body.message.msg_id.as_str());
         let (from_table, traceparent) = (message.source == Source::Table, event.traceparent);
         match verdict {
+            Verdict::Applied if is_skipped(outcome) => {
+                tracing::debug!(event_id, message_id, reason, "skipped");
+                on_skipped(&SkippedEvent { event_type, event_id, message_id, reason, from_table });
+            }
             Verdict::Applied => {
                 tracing::debug!(event_id, message_id, "applied");
                 let waited = message.body.received_at.elapsed();

@@ -24,7 +24,7 @@ use crate::outbox::{OutboxWriter, TargetBudgets, Transport};
 use crate::scheduler::{Input, Scheduler, Settings};
 use crate::store::Store;
 use crate::support::sync::lock;
-use crate::telemetry::Observer;
+use crate::telemetry::{Observer, OnSkipped};
 
 /// The last quarter of the drain timeout is reserved for holding unapplied messages.
 const HOLD_TIME_DIVISOR: u32 = 4;
@@ -44,6 +44,7 @@ pub struct ActorDependencies {
     pub observer: Observer,
     /// Counts messages without events.
     pub on_empty: OnEmpty,
+    pub on_skipped: OnSkipped,
     /// Messages carried over from before a reload.
     pub received: UnsettledMessages,
 }
@@ -208,7 +209,8 @@ fn start_actors(
         };
         let applier = |(event_type, executor): (&String, &Arc<BatchExecutor>)| {
             let (router, observer) = (router.clone(), observer.clone());
-            let applier = Applier { executor: executor.clone(), router, observer };
+            let on_skipped = deps.on_skipped.clone();
+            let applier = Applier { executor: executor.clone(), router, observer, on_skipped };
             group.start(format!("applier/{event_type}"), |_| applier).recipient()
         };
         let acker = |(index, (queue, client)): (usize, (&Arc<Queue>, &Client))| {

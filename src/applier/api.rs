@@ -4,7 +4,7 @@ use serde::de::DeserializeOwned;
 
 use super::error::{Cause, Error};
 use super::event::Event;
-use crate::store::{Connection, DbConnection, NotCommitted};
+use crate::store::{Connection, DbConnection, NotCommitted, check_deadline};
 
 /// The transaction in which an event is applied: a diesel connection to the configured database.
 /// For database-specific features like upserts and `RETURNING`, take `&mut PgConnection`, `&mut
@@ -38,6 +38,7 @@ pub trait Applier<C: Connection = Tx>: Send + Sync + 'static {
     /// and passed to [`Self::apply`].
     fn apply_batch(&self, tx: &mut C, events: &[Event<'_, Self::Payload>]) -> Result<(), Error> {
         events.iter().enumerate().try_for_each(|(index, event)| {
+            check_deadline()?;
             let applied = self.apply(tx, event);
             let applied = match applied {
                 // The error itself (a full disk, for example) may have ended the transaction.

@@ -7,16 +7,17 @@ use serde::Deserialize;
 use serde::de::IgnoredAny;
 use serde_json::Value as Template;
 
+use super::condition::{Condition, ConditionSpec};
 use super::error::Error;
 use super::event::RawEvent;
-use super::input::DeclaredStep;
 use super::parameter::{Parameter, ParameterSpec};
 use super::prepared::{Part, Prepared};
+use super::step::DeclaredStep;
 use super::time::Storage;
 use crate::event::json::{Json, Node};
 use crate::event::{MAX_EVENT_TYPE_BYTES, check_key};
 use crate::sql::Statement;
-use crate::store::{BackendInfo, DbConnection, Step};
+use crate::store::{BackendInfo, DbConnection, Step, check_deadline};
 
 /// A message that is sent to a target after the event is committed.
 #[derive(Debug, Clone, Deserialize)]
@@ -35,12 +36,18 @@ pub struct EmitSpec {
     pub sql: Option<String>,
     /// Messages with the same key are sent one at a time, in order. Example: `":customer.id"`.
     pub ordering_key: Option<String>,
+    /// Skips the message if any of these payload fields does not match. Each test is a value, a
+    /// list of values, `{ present = true }` or `{ present = false }`.
+    pub when: Option<ConditionSpec>,
+    /// Skips the message if all of these payload fields match. Takes the same tests as `when`.
+    pub unless: Option<ConditionSpec>,
 }
 
 pub struct Emit {
     pub target: String,
     /// The index among the applier's entries for this target; part of the idempotency key.
     pub position: u16,
+    pub condition: Condition,
     event_type: Option<String>,
     body: Body,
     ordering_key: Option<Piece>,
@@ -97,7 +104,8 @@ impl Emit {
                 let probe = Statement::parse(&query, database.dialect)
                     .map_err(|error| ("sql", error.to_string()))?;
                 let step = |statement| Step { statement, rows: None, number: 1, repeats: false };
-                let declared = DeclaredStep::new(step(statement), None, parameters);
+                let declared =
+                    DeclaredStep::new(step(statement), None, Condition::default(), parameters);
                 Body::Query(Box::new(Query { declared, probe: step(probe) }))
             }
             (Some(_), Some(_)) => return Err(("body", "set body or sql, not both".into())),
@@ -106,6 +114,7 @@ impl Emit {
         Ok(Self {
             target: spec.target,
             position: 0,
+            condition: Condition::new(spec.when.as_ref(), spec.unless.as_ref(), false, parameters)?,
             event_type: spec.event_type,
             body,
             ordering_key,
@@ -152,6 +161,9 @@ impl Emit {
         prepared: &Prepared,
         storage: Storage,
     ) -> Result<(), Error> {
+        if self.condition.skip(payload, None).map_err(Error::reject)?.is_some() {
+            return Ok(());
+        }
         let key = self.ordering_key.as_ref().map(|piece| piece.key(event, payload));
         let ordering_key = key.transpose().map_err(Error::reject)?.flatten();
         let bodies = match &self.body {
@@ -183,6 +195,7 @@ impl Query {
         let [Part::Each(plan, _)] = &prepared.parts[..] else {
             unreachable!("the query is one statement without :batch")
         };
+        check_deadline()?;
         let bodies = tx.backend().query_bodies(
             &plan.steps[0].statement,
             &plan.targets[0],

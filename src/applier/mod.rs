@@ -1,6 +1,7 @@
 //! Appliers turn events into database changes. They are written in Rust or declared as SQL.
 
 mod api;
+mod condition;
 mod convert;
 mod declared;
 mod emit;
@@ -13,6 +14,7 @@ mod parameter;
 mod prepared;
 mod registry;
 mod rejection;
+mod step;
 mod time;
 
 pub use api::{Applier, Tx};

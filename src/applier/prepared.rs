@@ -7,8 +7,9 @@ use diesel::result::QueryResult;
 
 use super::convert::Conversion;
 use super::event::RawEvent;
-use super::input::{DeclaredStep, Input, Item, Scope};
+use super::input::{Input, Item, Scope};
 use super::parameter::{Kind, Parameter, missing, read};
+use super::step::DeclaredStep;
 use super::time::Storage;
 use crate::event::json::{Json, Node};
 use crate::store::{ColumnType, DbConnection, ParameterTarget, Plan, Step, StepValues, Value};

@@ -26,6 +26,12 @@ pub trait AnyApplier: Send + Sync {
         false
     }
 
+    /// Why the event must be claimed without being passed to [`Self::apply`], if it must. An error
+    /// rejects the event.
+    fn skip_reason(&self, _: &RawEvent<'_>) -> Result<Option<String>, String> {
+        Ok(None)
+    }
+
     /// Applies a batch. Failures that can be attributed to specific events are returned in `Ok`;
     /// the caller must then roll back, and can retry the batch without those events.
     fn apply(&self, tx: &mut Tx, events: &[RawEvent<'_>]) -> Result<Vec<Failure>, Error>;

@@ -18,7 +18,7 @@ use crate::service::Service;
 use crate::store::DbConnection;
 use crate::support::http::loopback;
 use crate::support::signals::stop_requested;
-use crate::telemetry::Observation;
+use crate::telemetry::{Observation, SkippedEvent};
 
 const APPLIER: &str = r#"[[applier]]                             # the SQL to run for one event type
 event_type = "points.awarded"
@@ -52,7 +52,7 @@ async fn serve(service: Service, config: Config, flag: &str) -> Result {
     let database = config.database.url.to_string();
     let queues: Vec<String> =
         config.queues.iter().map(|queue| format!("{} at {}", queue.name, queue.endpoint)).collect();
-    let service = service.observe(Arc::new(print_observation));
+    let service = service.observe(Arc::new(print_observation)).on_skipped(Arc::new(print_skipped));
     let running = service.start(config)?;
     running.ready().await?;
     println!("queue:    {} (emulated; empty at each start)", queues.join(", "));
@@ -138,6 +138,10 @@ fn require_loopback(
              with `hapax dev`, or use `hapax run` for real queues and targets"
         ))
     })
+}
+
+fn print_skipped(SkippedEvent { event_id, message_id, reason, .. }: &SkippedEvent<'_>) {
+    println!("{}", printable(&format!("{message_id}: event {event_id:?} skipped: {reason}")));
 }
 
 pub fn print_observation(observation: &Observation<'_>) {

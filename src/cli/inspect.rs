@@ -43,7 +43,7 @@ pub fn inspect(file: &Path, args: &InspectArgs) -> Result {
     } else {
         print(id, &record);
         outbox.iter().for_each(|message| println!("{}", outbox::summary(message)));
-        // A discarded or in-doubt event may have emitted nothing.
+        // A skipped, discarded or in-doubt event may have emitted nothing.
         if let Some(claim) =
             record.claim.as_ref().filter(|_| event_state(&record).starts_with("applied"))
         {
@@ -81,7 +81,7 @@ pub fn describe_reapply(entry: &AuditEntry) -> String {
 }
 
 fn print(id: &str, record: &EventRecord) {
-    let EventRecord { claim, held, decisions, reapplications: again } = record;
+    let EventRecord { claim, held, decisions, reapplications: again, .. } = record;
     let (id, state) = (printable(id), event_state(record));
     match claim {
         None => println!("{id}: {state}"),

@@ -79,6 +79,14 @@ pub fn try_event(service: &Service, file: &Path, args: &TryArgs) -> Result {
         if let Some(claimed) = claimed {
             println!("{claimed}; if it were new:");
         }
+        if let Report::Declared(Ok(DryRunReport { skip_reason: Some(reason), .. })) = &report {
+            println!("  skipped: {}", printable(reason));
+            println!("{}; nothing was changed", claimed.unwrap_or("the event would be skipped"));
+            continue;
+        }
+        if let Some(position) = ops.executors[&event.event_type].applier.position(event) {
+            println!("  ordering key {:?}", position.key);
+        }
         print(&report).map_err(|failure| locate(index, failure))?;
         println!("{}; nothing was changed", claimed.unwrap_or("the event would be applied"));
     }
@@ -148,10 +156,15 @@ fn outcome_if_claimed(
 ) -> Option<&'static str> {
     let record = store.read_here(|tx| inspect(tx, &config.consumer, &event.id)).ok()?;
     let applied = record.claim?.claim.digest;
-    Some(if matches_digest(event, &applied) {
-        "the event was applied before, so it would be skipped as a duplicate"
-    } else {
-        "the event id was applied with different content, so the event would be held (conflict)"
+    Some(match (matches_digest(event, &applied), record.is_skipped) {
+        (true, false) => "the event was applied before, so it would be skipped as a duplicate",
+        (true, true) => "the event was skipped before, so it would be a duplicate",
+        (false, false) => {
+            "the event id was applied with different content, so the event would be held (conflict)"
+        }
+        (false, true) => {
+            "the event id was skipped with different content, so the event would be held (conflict)"
+        }
     })
 }
 
@@ -255,6 +268,10 @@ fn print(report: &Report) -> Result {
         println!("  :{name} = {} ({sql_type}), {from}", printable(value));
     }
     for (index, shown) in report.statements.iter().enumerate() {
+        if let Some(reason) = report.skipped_statements.get(&index) {
+            println!("statement {}: skipped: {}", index + 1, printable(reason));
+            continue;
+        }
         match shown {
             Ok(StatementOutput { changed, rows }) => {
                 println!("statement {}: {}", index + 1, plural(changed, "row"));
@@ -267,6 +284,9 @@ fn print(report: &Report) -> Result {
             }
             Err((class, reason)) => return Err(statement_failure(index + 1, *class, reason)),
         }
+    }
+    for (target, reason) in &report.skipped_emits {
+        println!("message to {target}: skipped: {}", printable(reason));
     }
     for message in &report.messages {
         let Emission { target, event_type, payload, .. } = message;

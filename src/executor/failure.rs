@@ -5,7 +5,7 @@ use crate::event::DecodedEvent;
 use crate::outcome::{HoldReason, Verdict};
 use crate::store::{Abort, DatabaseError, ErrorClass};
 
-/// A verdict and, for a failure, the error message.
+/// A verdict and, for a failed or skipped event, the reason.
 pub type EventOutcome = (Verdict, String);
 
 /// Why nothing was committed.

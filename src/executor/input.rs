@@ -43,11 +43,12 @@ impl<'a> Candidate<'a> {
     where
         'a: 'b,
     {
-        let raw_event = RawEvent::new(self.event, self.queue, self.message_id, emissions);
-        match self.held.and_then(|held| held.correction) {
-            Some(correction) => raw_event.with(correction.payload),
-            None => raw_event,
-        }
+        RawEvent::new(self.event, self.queue, self.message_id, emissions).with(self.payload())
+    }
+
+    /// The operator's correction, or else the received payload.
+    pub(super) fn payload(&self) -> &'a Payload {
+        self.held.and_then(|held| held.correction).map_or(&self.event.payload, |it| it.payload)
     }
 }
 

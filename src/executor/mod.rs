@@ -7,6 +7,7 @@ mod failure;
 mod horizon;
 mod input;
 mod overrides;
+mod skip;
 mod transaction;
 
 pub use crate::outcome::Verdict;
@@ -16,3 +17,4 @@ pub use dedup::{claim_in_doubt, has_payload, matches_digest, new_claim, short_di
 pub use failure::EventOutcome;
 pub use input::{Candidate, Correction, HeldSource, ReapplyRequest};
 pub use overrides::HAS_UNSENT_MESSAGES;
+pub use skip::is_skipped;

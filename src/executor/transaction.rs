@@ -12,6 +12,7 @@ use super::overrides::{
     HAS_UNSENT_MESSAGES, delete_in_doubt_claims, lock_unchanged, record_reapply, release_held,
     was_decided,
 };
+use super::skip::mark_skipped;
 use crate::applier::{Cause, Error, RawEvent};
 use crate::event::{EventTimeSource, Malformed};
 use crate::outbox::{Emissions, OutboxBatch};
@@ -52,9 +53,21 @@ impl Transaction<'_> {
         }
         self.executor.saw_duplicates.store(!known.is_empty(), Ordering::Relaxed);
         enforce_horizon(context, &self.policy, &fresh)?;
+        let mut skipped = mark_skipped(tx, &*self.executor.applier, &fresh)?;
+        // Skipped events keep their payloads too, so that an operator can reapply them.
+        if self.executor.keeps_payloads && !fresh.is_empty() {
+            store_payloads(
+                tx,
+                fresh.iter().map(|(it, _)| (it.key, it.candidate.payload().as_str())),
+            )?;
+        }
+        fresh.retain(|(keyed, _)| !skipped.contains_key(keyed.candidate.event.id.as_str()));
         let outgoing = self.apply(tx, &fresh)?;
         let mut verdicts = deduplicate(&self.executor.consumer, batch, known, source);
-        for (candidate, (verdict, _)) in batch.iter().zip(&mut verdicts) {
+        for (candidate, (verdict, reason)) in batch.iter().zip(&mut verdicts) {
+            if *verdict == Verdict::Applied && !skipped.is_empty() {
+                *reason = skipped.remove(candidate.event.id.as_str()).unwrap_or_default();
+            }
             if *verdict == Verdict::Held(HoldReason::Conflict)
                 && candidate.reapply.is_none()
                 && was_decided(tx, &self.executor.consumer, candidate)?
@@ -107,10 +120,6 @@ impl Transaction<'_> {
         let emissions = Emissions::default();
         let events: Vec<RawEvent<'_>> =
             fresh.iter().map(|(keyed, _)| keyed.candidate.raw_event(&emissions)).collect();
-        if self.executor.keeps_payloads {
-            let keys = fresh.iter().map(|(keyed, _)| keyed.key);
-            store_payloads(tx, keys.zip(events.iter().map(|event| event.payload.as_str())))?;
-        }
         let event_at = |event: usize| fresh[event].0.candidate.event;
         let applied = match self.executor.applier.apply(tx, &events) {
             Err(Error { cause: Cause::Database(error), .. }) => return Err(error.into()),

@@ -13,6 +13,7 @@ pub fn event_state(record: &EventRecord) -> &'static str {
         None => "not applied",
         Some(_) if record.held.iter().any(|held| held.reason == unclear) => "unclear",
         Some(stored) if stored.claim.is_in_doubt => "unclear",
+        Some(_) if record.is_skipped => "skipped",
         Some(_) if was("settled") => "settled by hand",
         Some(_) if was("corrected") => "applied with a corrected payload",
         Some(_) => "applied",

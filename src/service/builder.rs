@@ -15,7 +15,7 @@ use crate::config::{Config, ConfigError, Problem};
 use crate::event::Decoder;
 use crate::ops::Operations;
 use crate::store::{Connection, Store};
-use crate::telemetry::Observer;
+use crate::telemetry::{Observer, OnSkipped};
 
 /// Builds a service from appliers, decoders and migrations written in Rust.
 ///
@@ -27,6 +27,7 @@ pub struct Service {
     /// `ordering_key` and `order_by`, by event type.
     orderings: BTreeMap<String, (Option<String>, Option<String>)>,
     observer: Observer,
+    on_skipped: OnSkipped,
     migrations: Option<Arc<EmbeddedMigrations>>,
 }
 
@@ -43,6 +44,7 @@ impl Service {
             registry: Registry::default(),
             orderings: BTreeMap::new(),
             observer: Arc::new(|_| {}),
+            on_skipped: Arc::new(|_| {}),
             migrations: None,
         }
     }
@@ -119,6 +121,10 @@ impl Service {
             }
         });
         self
+    }
+
+    pub(crate) fn on_skipped(self, on_skipped: OnSkipped) -> Self {
+        Self { on_skipped, ..self }
     }
 
     /// Combines the Rust appliers with those declared in the configuration.
@@ -212,8 +218,15 @@ impl Service {
         for note in config.warnings().iter().chain(&config.envelope_warnings(&registry)) {
             tracing::warn!("{}", config.places.tell(note));
         }
-        let Self { observer, migrations, .. } = self;
-        Ok(RunningService::start(Plan { config, registry, observer, migrations, received }))
+        let Self { observer, on_skipped, migrations, .. } = self;
+        Ok(RunningService::start(Plan {
+            config,
+            registry,
+            observer,
+            on_skipped,
+            migrations,
+            received,
+        }))
     }
 
     /// Runs the application's pending migrations and returns their names. Blocks.

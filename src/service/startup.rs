@@ -16,7 +16,7 @@ use crate::outbox::Transport;
 use crate::store::Store;
 use crate::support::http::with_causes;
 use crate::telemetry::Metrics;
-use crate::telemetry::{Observer, Traces};
+use crate::telemetry::{Observer, OnSkipped, Traces};
 
 const ADMIN_CONNECTION_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -24,6 +24,7 @@ pub(super) struct Plan {
     pub(super) config: Config,
     pub(super) registry: Registry,
     pub(super) observer: Observer,
+    pub(super) on_skipped: OnSkipped,
     pub(super) migrations: Option<Arc<EmbeddedMigrations>>,
     pub(super) received: UnsettledMessages,
 }
@@ -52,7 +53,7 @@ pub(super) async fn start_components(
     metrics: Arc<Metrics>,
     state: StateHandle,
 ) -> Result<Started, ServiceError> {
-    let Plan { mut config, registry, observer, migrations, received } = plan;
+    let Plan { mut config, registry, observer, on_skipped, migrations, received } = plan;
     let credentials = CredentialProvider::read(config.credentials.clone()).await?;
     let clients = config.queues.iter();
     let clients = clients
@@ -75,6 +76,11 @@ pub(super) async fn start_components(
         }
     };
     let on_empty = Arc::new(metrics.empty_message_counter());
+    let skip_metrics = metrics.clone();
+    let on_skipped: OnSkipped = Arc::new(move |event| {
+        skip_metrics.count_skipped(event);
+        on_skipped(event);
+    });
     let observer: Observer = Arc::new(move |observation| {
         metrics.observe(observation);
         if let Some(traces) = &traces {
@@ -94,6 +100,7 @@ pub(super) async fn start_components(
         transports,
         observer,
         on_empty,
+        on_skipped,
         received,
     });
     let (supervisor, router) = (actors.supervisor(), actors.status_handle());

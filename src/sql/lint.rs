@@ -1,19 +1,23 @@
 //! Warnings about statements that are valid but may not do what their author expects.
 
-use super::destination::Role;
+use super::destination::{Destination, Role};
 use super::lexer::{Kind, Token, contains, enclosing, find};
 use super::statement::Statement;
 
 const OCCURRED_AT: &str = "occurred_at";
 
 /// Returns the warnings for one applier. Each statement comes with whether it has `rows = N`.
-pub fn lint(statements: &[(&Statement, bool)]) -> Vec<String> {
+/// `may_run_without(a, b)` tells whether an event can run statement `a` and skip statement `b`.
+pub fn lint(
+    statements: &[(&Statement, bool)],
+    may_run_without: impl Fn(usize, usize) -> bool,
+) -> Vec<String> {
     let mut warnings = Vec::new();
     for (index, &(statement, has_rows)) in statements.iter().enumerate() {
         let found = [
             stale_overwrite(statement),
             missing_row(statement).filter(|_| !has_rows),
-            foreign_id(statement, &statements[..index]),
+            foreign_id(statement, &statements[..index], |earlier| may_run_without(index, earlier)),
             lenient_json_table(statement),
             unparsed(statement),
         ];
@@ -41,8 +45,7 @@ fn is_untimed_update(statement: &Statement) -> bool {
 enum VersionGuard {
     /// `SET version = :v WHERE version < :v`, which is meant to skip old events.
     Newer,
-    /// `SET version = version + 1 WHERE version = :v`, or `SET version = :v WHERE version = :v -
-    /// 1`.
+    /// `SET version = version + 1 WHERE version = :v`, or `WHERE version = :v - 1`.
     Next,
 }
 
@@ -51,12 +54,17 @@ fn version_guard(statement: &Statement) -> Option<VersionGuard> {
     let in_where = names.iter().zip(statement.uses()).rev();
     in_where.take(statement.where_parameters().count()).find_map(|(name, usage)| {
         let usage = usage.as_ref().filter(|usage| !usage.is_stored)?;
+        // Another statement or a trigger may advance the version.
+        let is_column = matches!(usage.destination, Destination::Named(..));
+        if is_column && !usage.is_range && usage.role == Role::Term {
+            return Some(VersionGuard::Next);
+        }
         let set = statement.analysis.assignments.iter().find(|it| it.sets(&usage.destination))?;
         let is_assigned = set.parameter.is_some_and(|index| names[index] == *name);
         if usage.is_range {
             return is_assigned.then_some(VersionGuard::Newer);
         }
-        (set.is_increment || is_assigned && usage.role == Role::Term).then_some(VersionGuard::Next)
+        set.is_increment.then_some(VersionGuard::Next)
     })
 }
 
@@ -92,12 +100,22 @@ fn last_id_function(statement: &Statement) -> Option<String> {
     Some(statement.tokens[at].text.to_lowercase())
 }
 
-fn foreign_id(statement: &Statement, earlier: &[(&Statement, bool)]) -> Option<String> {
+fn foreign_id(
+    statement: &Statement,
+    earlier: &[(&Statement, bool)],
+    may_be_skipped: impl Fn(usize) -> bool,
+) -> Option<String> {
     let function = last_id_function(statement)?;
     let inserts =
         |it: &Statement| it.begins_with("INSERT|REPLACE") || contains(&it.tokens, "INSERT INTO|OR");
-    let insert = earlier.iter().rev().find(|(statement, _)| inserts(statement));
-    let is_own_id = insert.is_some_and(|(insert, has_rows)| {
+    let insert = earlier.iter().rposition(|(statement, _)| inserts(statement));
+    if insert.is_some_and(may_be_skipped) {
+        return Some(format!(
+            "uses {function}(), which returns the ID from another event if the preceding INSERT is \
+             skipped; give both statements the same condition, or look the row up by its key"
+        ));
+    }
+    let is_own_id = insert.map(|index| &earlier[index]).is_some_and(|(insert, has_rows)| {
         !insert.uses_batch() && (*has_rows || always_sets_id(insert))
     });
     (!is_own_id).then(|| {

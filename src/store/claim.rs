@@ -5,7 +5,7 @@ use chrono::NaiveDateTime;
 use diesel::prelude::*;
 
 use super::connection::DbConnection;
-use super::schema::processed_event_payload as k;
+use super::schema::{processed_event_payload as k, processed_event_skipped as s};
 use super::types::{Claim, ClaimResults, EventKey, NewClaim, NewPayload, TxContext};
 
 /// Claims events, and returns the results in input order. Rows are locked in key order, so two
@@ -65,6 +65,7 @@ pub fn revoke_claim(
 ) -> QueryResult<()> {
     if tx.backend().delete_claim(key, until, context)? > 0 {
         diesel::delete(k::table.find(key.bytes.as_slice())).execute(tx)?;
+        diesel::delete(s::table.find(key.bytes.as_slice())).execute(tx)?;
     }
     Ok(())
 }

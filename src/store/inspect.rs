@@ -5,7 +5,7 @@ use diesel::prelude::*;
 use super::audit::{AuditAction, AuditEntry, find_audit_entries};
 use super::connection::DbConnection;
 use super::held::{HeldBrief, HeldDecision, decisions};
-use super::schema::held_message as h;
+use super::schema::{held_message as h, processed_event_skipped as s};
 use super::text::storable;
 use super::types::{EventKey, StoredClaim};
 
@@ -14,8 +14,10 @@ pub const MAX_INSPECTED_HELD: usize = 50;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct EventRecord {
-    /// Present if the event was applied or settled. The digest is unmasked.
+    /// Present if the event was applied, skipped or settled. The digest is unmasked.
     pub claim: Option<StoredClaim>,
+    /// Whether a condition skipped the event, and no operator has reapplied it since.
+    pub is_skipped: bool,
     /// The first [`MAX_INSPECTED_HELD`] held messages with this event id.
     pub held: Vec<HeldBrief>,
     pub decisions: Vec<HeldDecision>,
@@ -36,7 +38,10 @@ pub fn inspect(tx: &mut DbConnection, consumer: &str, event_id: &str) -> QueryRe
         .select(HeldBrief::as_select())
         .load(tx)?;
     let again = find_audit_entries(tx, consumer, AuditAction::Reapplied, event_id)?;
+    let mark = s::table.find(key.bytes.as_slice()).count();
+    let is_skipped = claim.is_some() && again.is_empty() && mark.get_result::<i64>(tx)? > 0;
     Ok(EventRecord {
+        is_skipped,
         claim,
         held,
         decisions: decisions(tx, consumer, event_id)?,

@@ -8,6 +8,7 @@ mod backend;
 mod carry_over;
 pub(crate) mod claim;
 pub(crate) mod connection;
+mod deadline;
 pub(crate) mod held;
 mod inspect;
 pub(crate) mod migrations;
@@ -36,6 +37,7 @@ pub(crate) use backend::script::{Failure, Plan, StatementOutput, Step, StepValue
 pub(crate) use backend::traits::Column;
 pub(crate) use claim::{claim, purge_payloads, revoke_claim, store_payloads};
 pub use connection::{Connection, DbConnection};
+pub(crate) use deadline::{DeadlineGuard, check_deadline};
 pub use held::HeldCause;
 pub(crate) use held::{
     Decision, HeldBrief, HeldDecision, HeldFilter, HeldMessage, HeldScan, HeldUpdate, LockedHeld,

@@ -19,6 +19,12 @@ diesel::table! {
 }
 
 diesel::table! {
+    processed_event_skipped (event_key) {
+        event_key -> Binary,
+    }
+}
+
+diesel::table! {
     held_message (id) {
         id -> BigInt,
         consumer -> Text,

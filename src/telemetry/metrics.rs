@@ -15,7 +15,7 @@ use prometheus_client::registry::{Metric, Registry, Unit};
 
 use chrono::Utc;
 
-use super::observation::Observation;
+use super::observation::{Observation, SkippedEvent};
 use crate::outcome::HoldReason;
 use crate::scheduler::Status;
 use crate::store::HeldCause;
@@ -126,6 +126,8 @@ metrics! {
         "1 while /readyz reports a health issue for the component");
     suspended: Gauges = add("closed_event_type",
         "1 while the event type is suspended (circuit breaker open) or paused");
+    blocked: Gauges = add("blocked_event_type",
+        "1 while the event type's ordered events keep failing and none succeeds");
     hung: Gauges = add("frozen_transactions",
         "Hung transactions, each of which occupies a connection until it ends");
     oldest_age_limit: Gauges = add("oldest_message_age_limit_seconds",
@@ -168,6 +170,13 @@ impl Metrics {
     pub fn empty_message_counter(&self) -> impl Fn(&str) + use<> {
         let counters = self.empty_messages.clone();
         move |queue| _ = counters.get_or_create(&[("queue", Label::new(queue))]).inc()
+    }
+
+    pub fn count_skipped(&self, event: &SkippedEvent<'_>) {
+        self.count(event.event_type, "skipped");
+        if event.from_table {
+            self.count_retry("skipped");
+        }
     }
 
     pub fn auth_failures(&self) -> Counter {
@@ -291,6 +300,7 @@ impl Metrics {
             let labels = [("event_type", Label::new(event_type))];
             self.waiting.get_or_create(&labels).set(status.waiting as i64);
             self.suspended.get_or_create(&labels).set(i64::from(status.is_suspended));
+            self.blocked.get_or_create(&labels).set(i64::from(status.is_blocked));
             self.hung.get_or_create(&labels).set(status.hung as i64);
         }
     }

@@ -5,5 +5,5 @@ mod observation;
 mod traces;
 
 pub use metrics::{Metrics, QueueCounts};
-pub use observation::{Observation, Observer};
+pub use observation::{Observation, Observer, OnSkipped, SkippedEvent};
 pub use traces::Traces;

@@ -80,3 +80,15 @@ pub enum Observation<'a> {
 
 /// A callback for observations. It runs on the actors' threads and must not block.
 pub type Observer = Arc<dyn Fn(&Observation<'_>) + Send + Sync>;
+
+/// An event that was claimed as skipped. This is not an [`Observation`], because a new variant
+/// would break programs that match on that enum.
+pub struct SkippedEvent<'a> {
+    pub event_type: &'a str,
+    pub event_id: &'a str,
+    pub message_id: &'a str,
+    pub reason: &'a str,
+    pub from_table: bool,
+}
+
+pub type OnSkipped = Arc<dyn Fn(&SkippedEvent<'_>) + Send + Sync>;

@@ -40,6 +40,10 @@ enum Fault {
 struct Faulty(Arc<dyn AnyApplier>, Fault);
 
 impl AnyApplier for Faulty {
+    fn skip_reason(&self, event: &RawEvent<'_>) -> Result<Option<String>, String> {
+        self.0.skip_reason(event)
+    }
+
     fn apply(&self, tx: &mut Tx, events: &[RawEvent<'_>]) -> Result<Vec<Failure>, Error> {
         let failures = self.0.apply(tx, events)?;
         match &self.1 {
@@ -179,7 +183,10 @@ impl<'a> Drills<'a> {
                     ));
                 }
             }
-            must_apply(&world, event)?;
+            // A skipped event never reaches the faulty applier, so it is already committed.
+            if !world.was_skipped(&event.id) {
+                must_apply(&world, event)?;
+            }
         }
         self.compare(
             &world,

@@ -51,6 +51,10 @@ pub(super) fn check_isolation(
 pub(super) struct SchemaGuard(pub Arc<dyn AnyApplier>, pub Vec<String>);
 
 impl AnyApplier for SchemaGuard {
+    fn skip_reason(&self, event: &RawEvent<'_>) -> Result<Option<String>, String> {
+        self.0.skip_reason(event)
+    }
+
     fn apply(&self, tx: &mut Tx, events: &[RawEvent<'_>]) -> Result<Vec<Failure>, Error> {
         let Self(applier, schemas) = self;
         let queries = Arc::default();

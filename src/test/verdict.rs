@@ -4,7 +4,8 @@ use crate::outcome::HoldReason;
 /// The result of delivering an event in a test.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Verdict {
-    /// The event was applied and committed.
+    /// The event was applied and committed, or claimed as skipped. Use
+    /// [`World::was_skipped`](super::World::was_skipped) to tell the two apart.
     Applied,
     /// The event had already been applied, so nothing changed.
     Duplicate,

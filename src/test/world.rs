@@ -16,7 +16,7 @@ use crate::executor::{BatchExecutor, Candidate, apply_batch};
 use crate::outbox::OutboxWriter;
 use crate::service::Service;
 use crate::store::{
-    OutboxFilter, OutboxMessage, Scratch, Store, find_outgoing, list_outgoing, migrate,
+    OutboxFilter, OutboxMessage, Scratch, Store, find_outgoing, inspect, list_outgoing, migrate,
 };
 
 const TRANSACTION_TIMEOUT: Duration = Duration::from_secs(60);
@@ -153,6 +153,11 @@ impl World {
         let filter = OutboxFilter { target: Some(target.to_owned()), ..OutboxFilter::default() };
         let sent = self.query(|tx| sent_messages(tx, &filter));
         sent.into_iter().map(|(_, payload)| payload).collect()
+    }
+
+    /// Whether the applier's `when` or `unless` skipped the delivered event with this id.
+    pub fn was_skipped(&self, event_id: &str) -> bool {
+        self.query(|tx| inspect(tx, CONSUMER, event_id)).is_skipped
     }
 
     /// Applies events of one type in one transaction. `wrap` can inject faults into the applier.

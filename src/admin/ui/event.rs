@@ -57,11 +57,12 @@ fn render(ctx: &PageContext, lookup: Option<&Lookup>) -> Markup {
 
 fn render_lookup(ctx: &PageContext, Lookup { id, record, outbox }: &Lookup) -> Markup {
     let t = ctx.texts;
-    let EventRecord { claim, held, decisions, reapplications: reapplied } = record;
+    let EventRecord { claim, held, decisions, reapplications: reapplied, .. } = record;
     let (class, verdict) = match event_state(record) {
         "applied" => ("good", t.state_applied),
         "settled by hand" => ("good", t.state_discarded),
         "applied with a corrected payload" => ("good", t.state_corrected),
+        state @ "skipped" => ("good", state),
         "unclear" => ("warn", t.state_in_doubt),
         _ if !held.is_empty() => ("warn", t.state_held),
         _ => ("bad", t.state_not_applied),

@@ -3,14 +3,15 @@
 use std::collections::BTreeMap;
 use std::sync::Mutex;
 
-use super::definition::{DeclaredApplier, KeyPosition, statement_key};
+use super::definition::{DeclaredApplier, RowKey, statement_key};
 use super::spec::{
     DeclaredApplierError, DeclaredApplierSpec, Rows, RowsOf, StatementSpec, StatementsSpec,
 };
+use crate::applier::condition::Condition;
 use crate::applier::emit::{Emit, EmitSpec};
-use crate::applier::input::DeclaredStep;
 use crate::applier::ordering::OrderingRule;
 use crate::applier::parameter::{METADATA_PARAMETERS, ParameterSpec};
+use crate::applier::step::DeclaredStep;
 use crate::applier::time::Storage;
 use crate::sql::{BATCH, Statement, Verb};
 use crate::store::{BackendInfo, Step};
@@ -37,10 +38,14 @@ impl DeclaredApplier {
             &spec.parameters,
         )
         .map_err(|(key, reason)| invalid(key, reason))?;
+        let condition =
+            Condition::new(spec.when.as_ref(), spec.unless.as_ref(), false, &spec.parameters)
+                .map_err(|(key, reason)| invalid(key, reason))?;
         let applier = Self {
+            condition,
             ordering,
             event_type: spec.event_type,
-            row_key: row_key(&steps),
+            row_keys: row_keys(&steps),
             steps,
             emits: emits(spec.emit, &spec.parameters, database)?,
             may_commit: has_calls && database.procedures_commit,
@@ -64,7 +69,7 @@ impl DeclaredApplier {
                  of that name, add pointer = \"/{name}\""
             ));
         }
-        let inputs = self.steps.iter().flat_map(DeclaredStep::all_inputs).map(|input| &input.name);
+        let inputs = self.inputs().map(|input| &input.name);
         let emitted = self.other_parameters().map(|(name, _)| name);
         if !inputs.chain(emitted).any(|used| used == name) {
             return Err(format!("no statement uses this parameter; remove it, or use :{name}"));
@@ -88,10 +93,16 @@ fn steps(
     let specs = match sql {
         StatementsSpec::Several(specs) => specs,
         StatementsSpec::One(StatementSpec::Text(sql)) => {
-            vec![StatementSpec::Table { sql, rows: default_rows, for_each: None }]
+            vec![StatementSpec::Table {
+                sql,
+                rows: default_rows,
+                for_each: None,
+                when: None,
+                unless: None,
+            }]
         }
-        StatementsSpec::One(StatementSpec::Table { sql, rows, for_each }) => {
-            vec![StatementSpec::Table { sql, rows: rows.or(default_rows), for_each }]
+        StatementsSpec::One(StatementSpec::Table { sql, rows, for_each, when, unless }) => {
+            vec![StatementSpec::Table { sql, rows: rows.or(default_rows), for_each, when, unless }]
         }
     };
     let mut steps = Vec::with_capacity(specs.len());
@@ -103,19 +114,25 @@ fn steps(
         // Statements in a list inherit the applier's `rows` if they report a row count.
         let inherited =
             default_rows.filter(|rows| check(&statement, Some(*rows), database).is_ok());
-        let (rows, for_each) = match spec {
-            StatementSpec::Text(_) => (inherited, None),
-            StatementSpec::Table { rows, for_each: None, .. } => (*rows, None),
-            StatementSpec::Table { rows, for_each, .. } => {
-                (rows.or(inherited), for_each.as_deref())
+        let (rows, for_each, condition) = match spec {
+            StatementSpec::Text(_) => (inherited, None, Condition::default()),
+            StatementSpec::Table { rows, for_each: None, when: None, unless: None, .. } => {
+                (*rows, None, Condition::default())
+            }
+            StatementSpec::Table { rows, for_each, when, unless, .. } => {
+                let condition =
+                    Condition::new(when.as_ref(), unless.as_ref(), for_each.is_some(), parameters)
+                        .map_err(|(name, reason)| invalid(&format!("{key}.{name}"), reason))?;
+                (rows.or(inherited), for_each.as_deref(), condition)
             }
         };
         check(&statement, rows, database).map_err(|reason| invalid(&key, reason))?;
         let array = for_each.map(|text| array_name(text, &statement, database)).transpose();
         let array = array.map_err(|reason| invalid(&format!("{key}.for_each"), reason))?;
         let rows = rows.map(|rows| if let Rows::Number(rows) = rows { rows } else { 1 });
-        let step = Step { statement, rows, number: index + 1, repeats: array.is_some() };
-        steps.push(DeclaredStep::new(step, array, parameters));
+        let repeats = array.is_some() || !condition.is_empty();
+        let step = Step { statement, rows, number: index + 1, repeats };
+        steps.push(DeclaredStep::new(step, array, condition, parameters));
     }
     if steps.is_empty() {
         return Err(invalid("sql", "there is no statement"));
@@ -197,22 +214,24 @@ fn check(statement: &Statement, rows: Option<Rows>, database: &BackendInfo) -> R
     }
 }
 
-/// Picks the parameters that most likely identify the changed row. In order of preference: the
+/// Lists the parameters that most likely identify the changed row. In order of preference: the
 /// first WHERE key, the first WHERE parameter, the first parameter.
-fn row_key(steps: &[DeclaredStep]) -> Vec<KeyPosition> {
-    let first = |names_in: fn(&Statement) -> Vec<&str>, limit: usize| {
-        steps.iter().enumerate().filter(|(_, it)| !it.step.repeats).find_map(|(step, it)| {
-            let names = names_in(&it.step.statement)
-                .into_iter()
-                .filter(|name| !METADATA_PARAMETERS.contains(name));
-            let inputs =
-                names.filter_map(|name| it.inputs.iter().rposition(|input| input.name == name));
-            let key: Vec<_> = inputs.take(limit).map(|input| KeyPosition { step, input }).collect();
-            (!key.is_empty()).then_some(key)
-        })
+fn row_keys(steps: &[DeclaredStep]) -> Vec<RowKey> {
+    let keys = |names_in: fn(&Statement) -> Vec<&str>, limit: usize| {
+        steps.iter().enumerate().filter(|(_, it)| it.array.is_none()).filter_map(
+            move |(step, it)| {
+                let names = names_in(&it.step.statement)
+                    .into_iter()
+                    .filter(|name| !METADATA_PARAMETERS.contains(name));
+                let inputs =
+                    names.filter_map(|name| it.inputs.iter().rposition(|input| input.name == name));
+                let inputs: Vec<_> = inputs.take(limit).collect();
+                (!inputs.is_empty()).then_some(RowKey { step, inputs })
+            },
+        )
     };
-    first(Statement::row_key_parameters, usize::MAX)
-        .or_else(|| first(|statement| statement.where_parameters().collect(), 1))
-        .or_else(|| first(|statement| statement.parameter_names().collect(), 1))
-        .unwrap_or_default()
+    keys(Statement::row_key_parameters, usize::MAX)
+        .chain(keys(|statement| statement.where_parameters().collect(), 1))
+        .chain(keys(|statement| statement.parameter_names().collect(), 1))
+        .collect()
 }

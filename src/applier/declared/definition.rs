@@ -1,11 +1,13 @@
 use std::sync::{Arc, Mutex};
 
 use super::spec::DeclaredApplierError;
+use crate::applier::condition::Condition;
 use crate::applier::emit::Emit;
-use crate::applier::input::{DeclaredStep, Scope};
+use crate::applier::input::{Input, Scope};
 use crate::applier::ordering::OrderingRule;
 use crate::applier::parameter::Parameter;
 use crate::applier::prepared::Prepared;
+use crate::applier::step::DeclaredStep;
 use crate::applier::time::Storage;
 use crate::event::{Pointer, Zone};
 use crate::sql::{self, Statement};
@@ -15,19 +17,20 @@ use crate::store::Store;
 pub struct DeclaredApplier {
     pub(super) event_type: String,
     pub(super) steps: Vec<DeclaredStep>,
-    /// The values by which a batch is sorted.
-    pub(super) row_key: Vec<KeyPosition>,
+    /// The values by which a batch is sorted. An event uses the first key whose statement it runs.
+    pub(super) row_keys: Vec<RowKey>,
     pub(super) emits: Vec<Emit>,
     pub(super) ordering: Option<OrderingRule>,
+    pub(super) condition: Condition,
     pub(super) may_commit: bool,
     pub(super) storage: Storage,
     /// Cleared after a failure, because a column may have changed.
     pub(super) prepared: Mutex<Option<Arc<PreparedApplier>>>,
 }
 
-pub(super) struct KeyPosition {
+pub(super) struct RowKey {
     pub(super) step: usize,
-    pub(super) input: usize,
+    pub(super) inputs: Vec<usize>,
 }
 
 pub(super) struct PreparedApplier {
@@ -54,6 +57,18 @@ impl DeclaredApplier {
         self.emits.iter().flat_map(Emit::parameters).chain(ordering)
     }
 
+    /// Every condition, ending with that of the applier itself.
+    pub(super) fn conditions(&self) -> impl Iterator<Item = &Condition> {
+        let steps = self.steps.iter().map(|step| &step.condition);
+        self.emits.iter().map(|emit| &emit.condition).chain(steps).chain([&self.condition])
+    }
+
+    /// The inputs of all statements and conditions.
+    pub(super) fn inputs(&self) -> impl Iterator<Item = &Input> {
+        let tested = self.conditions().flat_map(Condition::inputs);
+        self.steps.iter().flat_map(DeclaredStep::all_inputs).chain(tested)
+    }
+
     pub fn event_type(&self) -> &str {
         &self.event_type
     }
@@ -63,11 +78,10 @@ impl DeclaredApplier {
         self.emits.iter().map(|emit| (emit.target.as_str(), emit.position))
     }
 
-    /// The payload fields that the statements and emitted messages use.
+    /// The payload fields that the statements, conditions and emitted messages use.
     pub(crate) fn payload_fields(&self) -> impl Iterator<Item = &Pointer> {
         let sent = self.other_parameters().map(|(_, parameter)| parameter);
-        let inputs = self.steps.iter().flat_map(DeclaredStep::all_inputs);
-        let inputs = inputs.filter(|input| input.scope == Scope::Event);
+        let inputs = self.inputs().filter(|input| input.scope == Scope::Event);
         sent.chain(inputs.map(|input| &input.parameter)).filter_map(Parameter::pointer)
     }
 
@@ -107,7 +121,11 @@ impl DeclaredApplier {
     /// Warnings about likely mistakes in the statements.
     pub fn concerns(&self) -> Vec<String> {
         let statements = self.steps.iter().map(|it| (&it.step.statement, it.step.rows.is_some()));
-        sql::lint(&statements.collect::<Vec<_>>())
+        let may_run_without = |index: usize, earlier: usize| {
+            let condition = &self.steps[earlier].condition;
+            !condition.is_empty() && *condition != self.steps[index].condition
+        };
+        sql::lint(&statements.collect::<Vec<_>>(), may_run_without)
     }
 }
 

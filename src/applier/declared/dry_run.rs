@@ -1,12 +1,14 @@
 //! Applies one event statement by statement, for `hapax try`.
 
+use std::collections::BTreeMap;
+
 use diesel::result::QueryResult;
 
 use super::batch::batch;
 use super::definition::DeclaredApplier;
 use crate::applier::event::RawEvent;
-use crate::applier::input::DeclaredStep;
 use crate::applier::prepared::Part;
+use crate::applier::step::DeclaredStep;
 use crate::event::json::Json;
 use crate::store::{
     DbConnection, Emission, ErrorClass, ParameterTarget, StatementOutput, Step, StepValues, Value,
@@ -19,6 +21,12 @@ pub struct DryRunReport {
     /// The result of each statement, up to and including the first failure.
     pub statements: Vec<Result<StatementOutput, (ErrorClass, String)>>,
     pub messages: Vec<Emission>,
+    /// Why the whole event is skipped. If set, the other fields are empty.
+    pub skip_reason: Option<String>,
+    /// The reason for each skipped statement, by its index in `statements`.
+    pub skipped_statements: BTreeMap<usize, String>,
+    /// The target and reason of each skipped `emit` entry.
+    pub skipped_emits: Vec<(String, String)>,
 }
 
 impl DeclaredApplier {
@@ -32,9 +40,20 @@ impl DeclaredApplier {
         event: &RawEvent<'_>,
     ) -> Result<DryRunReport, String> {
         let payload = event.payload.fields();
+        let mut trial = DryRunReport::default();
+        if let Some(skip) = self.condition.skip(&payload, None)? {
+            trial.skip_reason = Some(skip.to_string());
+            return Ok(trial);
+        }
+        if let Some(rule) = &self.ordering {
+            rule.position(event, &payload)?;
+        }
         let prepared = self.prepare(tx).map_err(|error| error.to_string())?;
         let values = prepared.statements.values(event, &payload, self.storage)?;
-        let mut trial = DryRunReport::default();
+        for (index, step) in self.steps.iter().enumerate() {
+            let skip = step.condition.skip(&payload, None)?;
+            trial.skipped_statements.extend(skip.map(|skip| (index, skip.to_string())));
+        }
         for part in &prepared.statements.parts {
             match part {
                 Part::Each(plan, range) => {
@@ -52,6 +71,9 @@ impl DeclaredApplier {
                         }
                     }
                 }
+                Part::Batch(step) if values[step.number - 1].count == 0 => {
+                    trial.statements.push(Ok(StatementOutput::default()));
+                }
                 Part::Batch(step) => {
                     let batch =
                         batch(&[*event], std::slice::from_ref(&payload), &[0], self.storage)
@@ -68,6 +90,8 @@ impl DeclaredApplier {
             }
         }
         for (emit, query) in self.emits.iter().zip(&prepared.emits) {
+            let skip = emit.condition.skip(&payload, None)?;
+            trial.skipped_emits.extend(skip.map(|skip| (emit.target.clone(), skip.to_string())));
             emit.run(tx, event, &payload, query, self.storage)
                 .map_err(|error| error.to_string())?;
         }

@@ -3,8 +3,10 @@
 use serde_json::{Value, json};
 
 use super::definition::DeclaredApplier;
-use crate::applier::input::{DeclaredStep, Input, Scope};
+use crate::applier::condition::Condition;
+use crate::applier::input::{Input, Scope};
 use crate::applier::parameter::{Kind, Parameter};
+use crate::applier::step::DeclaredStep;
 use crate::store::{ColumnType, Store};
 
 impl DeclaredApplier {
@@ -50,13 +52,29 @@ impl DeclaredApplier {
             }
         };
         self.steps.iter().for_each(|step| fill(&mut payload, step, Scope::Event));
+        self.conditions().for_each(|it| satisfy(&mut payload, it, Scope::Event));
         for array in self.steps.iter().filter_map(|step| step.array.as_ref()) {
             let mut item = json!({});
             let steps = self.steps.iter().filter(|step| step.array.as_ref() == Some(array));
-            steps.for_each(|step| fill(&mut item, step, Scope::Item));
+            steps.clone().for_each(|step| fill(&mut item, step, Scope::Item));
+            steps.for_each(|step| satisfy(&mut item, &step.condition, Scope::Item));
             put(&mut payload, &array.parameter, json!([item]));
         }
         payload
+    }
+}
+
+/// Sets the fields that `when` requires, and adds the other tested fields as null.
+fn satisfy(root: &mut Value, condition: &Condition, scope: Scope) {
+    for input in condition.inputs().filter(|input| input.scope == scope) {
+        let Some(pointer) = input.parameter.pointer() else { continue };
+        let current = root.pointer(&pointer.to_string()).filter(|it| !it.is_null()).cloned();
+        let value = match condition.requirements().find(|(required, _)| *required == input) {
+            Some((_, Some(text))) => text.into(),
+            Some((_, None)) => current.unwrap_or_else(|| Kind::example(input.parameter.kind())),
+            None => current.unwrap_or_default(),
+        };
+        pointer.put(root, value);
     }
 }
 

@@ -11,7 +11,7 @@ use crate::applier::prepared::{Part, Prepared};
 use crate::applier::registry::AnyApplier;
 use crate::event::json::Json;
 use crate::sql::Statement;
-use crate::store::{DbConnection, ErrorClass, Failure, Step, StepValues, Value};
+use crate::store::{DbConnection, ErrorClass, Failure, Step, StepValues, Value, check_deadline};
 use crate::support::sync::lock;
 
 /// An event's index in the batch, and its values for each statement.
@@ -20,6 +20,13 @@ type Row<'a> = (usize, Vec<StepValues<'a>>);
 impl AnyApplier for DeclaredApplier {
     fn ordering(&self) -> Option<&OrderingRule> {
         self.ordering.as_ref()
+    }
+
+    fn skip_reason(&self, event: &RawEvent<'_>) -> Result<Option<String>, String> {
+        if self.condition.is_empty() {
+            return Ok(None);
+        }
+        Ok(self.condition.skip(&event.payload.fields(), None)?.map(|skip| skip.to_string()))
     }
 
     fn may_commit(&self) -> bool {
@@ -78,7 +85,9 @@ impl DeclaredApplier {
     }
 
     fn key<'r, 'a>(&self, (_, steps): &'r Row<'a>) -> impl Iterator<Item = &'r Value<'a>> {
-        self.row_key.iter().map(|at| &steps[at.step].values[at.input])
+        let key = self.row_keys.iter().find(|key| steps[key.step].count > 0);
+        let (step, inputs) = key.map_or((0, &[][..]), |key| (key.step, &key.inputs));
+        inputs.iter().map(move |input| &steps[step].values[*input])
     }
 
     fn run(&self, tx: &mut DbConnection, events: &[RawEvent<'_>]) -> Result<Vec<Failure>, Error> {
@@ -137,6 +146,7 @@ impl DeclaredApplier {
     ) -> Result<Vec<Failure>, Error> {
         let mut order: Vec<usize> = rows.iter().map(|(index, _)| *index).collect();
         for part in &prepared.statements.parts {
+            check_deadline()?;
             match part {
                 Part::Each(plan, steps) => {
                     let values: Vec<_> = rows.iter().map(|(_, all)| &all[steps.clone()]).collect();
@@ -148,14 +158,19 @@ impl DeclaredApplier {
                         return Ok(failures);
                     }
                 }
-                Part::Batch(Step { statement, rows, number, .. }) => {
+                Part::Batch(Step { statement, rows: expected_rows, number, .. }) => {
+                    let selected = rows.iter().filter(|(_, steps)| steps[number - 1].count > 0);
+                    let order: Vec<usize> = selected.map(|(index, _)| *index).collect();
+                    if order.is_empty() {
+                        continue;
+                    }
                     let batch = match batch(events, payloads, &order, self.storage) {
                         Ok(batch) => Value::Json(batch.into()),
                         Err(failure) => return Ok(vec![failure]),
                     };
                     let (changed, count) =
                         (tx.backend().execute_for_batch(statement, &batch)?, order.len());
-                    if rows.is_some() && changed != count {
+                    if expected_rows.is_some() && changed != count {
                         let reason = format!(
                             "statement {number} changed {changed} rows, and the batch has {count} events"
                         );

@@ -2,6 +2,7 @@ use std::collections::BTreeMap;
 
 use serde::Deserialize;
 
+use crate::applier::condition::ConditionSpec;
 use crate::applier::emit::EmitSpec;
 use crate::applier::parameter::ParameterSpec;
 
@@ -27,6 +28,11 @@ pub struct DeclaredApplierSpec {
     pub ordering_key: Option<String>,
     /// A number or time that sorts the waiting events of one key. Example: `":version"`.
     pub order_by: Option<String>,
+    /// Skips the event if any of these payload fields does not match. Each test is a value, a
+    /// list of values, `{ present = true }` or `{ present = false }`.
+    pub when: Option<ConditionSpec>,
+    /// Skips the event if all of these payload fields match. Takes the same tests as `when`.
+    pub unless: Option<ConditionSpec>,
 }
 
 /// One statement, or several that run in this order.
@@ -34,7 +40,7 @@ pub struct DeclaredApplierSpec {
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(
     untagged,
-    expecting = "expected a statement, or a list of statements; each is a string or a table with sql and optionally rows and for_each"
+    expecting = "expected a statement, or a list of statements; each is a string or a table with sql and optionally rows, for_each, and the tables when and unless"
 )]
 pub enum StatementsSpec {
     // Listed first because serde would also read a list as the fields of a table.
@@ -48,7 +54,7 @@ pub enum StatementsSpec {
 #[serde(
     untagged,
     deny_unknown_fields,
-    expecting = "expected a statement, or a table with sql and optionally rows and for_each"
+    expecting = "expected a statement, or a table with sql and optionally rows, for_each, and the tables when and unless"
 )]
 pub enum StatementSpec {
     Text(String),
@@ -59,6 +65,11 @@ pub enum StatementSpec {
         rows: Option<Rows>,
         /// An array of the payload, as `:name`. The statement runs once per element.
         for_each: Option<String>,
+        /// Skips the statement if any of these payload fields does not match. Each test is a value, a
+        /// list of values, `{ present = true }` or `{ present = false }`.
+        when: Option<ConditionSpec>,
+        /// Skips the statement if all of these payload fields match. Takes the same tests as `when`.
+        unless: Option<ConditionSpec>,
     },
 }
 

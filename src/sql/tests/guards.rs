@@ -159,7 +159,8 @@ fn warnings() {
         ("SELECT 1 some unknown syntax", false, "could not parse"),
     ] {
         let statements: Vec<_> = script.split(';').map(|sql| parse(sql, Mysql)).collect();
-        let found = lint(&statements.iter().map(|it| (it, has_rows)).collect::<Vec<_>>());
+        let found =
+            lint(&statements.iter().map(|it| (it, has_rows)).collect::<Vec<_>>(), |_, _| false);
         assert_eq!(found.len(), usize::from(!expected.is_empty()), "{script}: {found:?}");
         assert!(found.concat().contains(expected), "{script}: {found:?}");
     }

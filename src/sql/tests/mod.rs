@@ -88,7 +88,7 @@ fn results(it: &Statement) -> String {
         it.has_unreliable_mysql_row_count(),
     ];
     let keys = (it.row_key_parameters(), it.where_parameters().collect::<Vec<_>>());
-    let all = (parameters, flags, keys, it.verb(), it.uses(), lint(&[(it, false)]));
+    let all = (parameters, flags, keys, it.verb(), it.uses(), lint(&[(it, false)], |_, _| false));
     format!("{all:?}").to_lowercase()
 }
 

@@ -29,7 +29,7 @@ pub struct TextRow {
 
 pub const OWN_TABLES: &str = "('processed_event', 'processed_event_type', 'processed_event_time', 'processed_event_payload',
     'processed_event_open', 'held_message', 'held_cause', 'held_decision', 'hapax_paused', 'hapax_activity', 'hapax_tables',
-    'hapax_queue', 'outbox_message')";
+    'hapax_queue', 'processed_event_skipped', 'outbox_message')";
 
 #[derive(QueryableByName)]
 pub struct TimeRow {

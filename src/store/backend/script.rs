@@ -6,6 +6,7 @@ use diesel::result::{Error, QueryResult};
 
 use super::traits::TransactionOps;
 use crate::sql::Statement;
+use crate::store::deadline::check_deadline;
 use crate::store::types::{ErrorClass, ParameterTarget, Value};
 
 #[derive(Debug, Clone)]
@@ -15,7 +16,7 @@ pub struct Step {
     pub rows: Option<usize>,
     /// The statement's 1-based position in the applier.
     pub number: usize,
-    /// Whether the step runs per array element instead of per event.
+    /// Whether the number of executions depends on the event, through `for_each` or a condition.
     pub repeats: bool,
 }
 
@@ -121,6 +122,7 @@ impl Plan {
     ) -> QueryResult<Option<(ErrorClass, String)>> {
         for (step, values) in self.steps.iter().zip(event) {
             for values in values.executions() {
+                check_deadline()?;
                 let result = execute(connection, &step.statement, values);
                 if let Some(failure) = step.check_result(connection, result)? {
                     return Ok(Some(failure));
@@ -150,6 +152,8 @@ impl Step {
             Ok(changed) => Ok(self.wrong_count(changed)),
             Err(error) => match connection.classify(&error) {
                 class @ (ErrorClass::Permanent | ErrorClass::Transient) => {
+                    // The statement may have been cancelled because other events used up the time.
+                    check_deadline()?;
                     Ok(Some((class, error.to_string())))
                 }
                 _ => Err(error),

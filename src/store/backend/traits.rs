@@ -85,6 +85,10 @@ pub trait ClaimOps {
         Ok(())
     }
 
+    /// Marks claims as skipped. A mark may exist already, because earlier releases purge claims
+    /// without their marks.
+    fn mark_skipped(&mut self, keys: &[EventKey]) -> QueryResult<()>;
+
     fn insert_payloads(&mut self, payloads: &[NewPayload<'_>]) -> QueryResult<()>;
 
     /// Deletes up to `limit` claims with an event time before `horizon`. Returns the number

@@ -42,6 +42,8 @@ pub enum NotCommitted {
     /// The SQLite file is no longer the one that the connection opened.
     #[error("the database file was replaced or removed while it was in use")]
     FileReplaced,
+    #[error("the batch exceeded its time limit")]
+    TimedOut,
 }
 
 impl NotCommitted {
@@ -63,7 +65,7 @@ impl NotCommitted {
     fn class(self) -> ErrorClass {
         match self {
             Self::EndedByApplier => ErrorClass::InDoubt,
-            Self::ErrorIgnored | Self::NestedLeftOpen | Self::RetentionChanged => {
+            Self::ErrorIgnored | Self::NestedLeftOpen | Self::RetentionChanged | Self::TimedOut => {
                 ErrorClass::Transient
             }
             Self::FileReplaced => ErrorClass::ConnectionLost,

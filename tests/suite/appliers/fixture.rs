@@ -20,6 +20,16 @@ pub fn array_elements(array: &str, fields: &[&str]) -> String {
 
 /// Runs the payloads as one batch and returns the number of events applied.
 pub fn applied(database: &Database, applier: &BatchExecutor, payloads: &[&str]) -> usize {
+    let verdicts = outcomes(applier, payloads, Duration::from_secs(60));
+    println!("{:?}: {payloads:?}: {verdicts:?}", database.kind);
+    verdicts.iter().filter(|(verdict, _)| *verdict == Verdict::Applied).count()
+}
+
+pub fn outcomes(
+    applier: &BatchExecutor,
+    payloads: &[&str],
+    time_limit: Duration,
+) -> Vec<(Verdict, String)> {
     let event = |payload: &&str| {
         let id: u64 = rand::random();
         let body = format!(r#"{{"event_id":"{id}","event_type":"v","payload":{payload}}}"#);
@@ -28,9 +38,7 @@ pub fn applied(database: &Database, applier: &BatchExecutor, payloads: &[&str]) 
     let events: Vec<Received> = payloads.iter().map(event).collect();
     let candidate = |event| Candidate::new(event, "q", "m");
     let batch: Vec<Candidate<'_>> = events.iter().map(candidate).collect();
-    let verdicts = apply_batch(applier, &batch, Duration::from_secs(60));
-    println!("{:?}: {payloads:?}: {verdicts:?}", database.kind);
-    verdicts.iter().filter(|(verdict, _)| *verdict == Verdict::Applied).count()
+    apply_batch(applier, &batch, time_limit)
 }
 
 pub fn executor(database: &Database, sql: &str) -> BatchExecutor {
@@ -38,7 +46,12 @@ pub fn executor(database: &Database, sql: &str) -> BatchExecutor {
 }
 
 pub fn executor_for_all(database: &Database, statements: &[&str]) -> BatchExecutor {
-    let applier = format!("[[applier]]\nevent_type = \"v\"\nsql = {statements:?}");
+    executor_with(database, &format!("sql = {statements:?}"))
+}
+
+/// `keys` has the applier's keys other than `event_type`.
+pub fn executor_with(database: &Database, keys: &str) -> BatchExecutor {
+    let applier = format!("[[applier]]\nevent_type = \"v\"\n{keys}");
     let config = parse_config(&config_text(database, "http://127.0.0.1:1", &applier));
     let store = database.store();
     store.run_alone(migrate).unwrap().unwrap();

@@ -13,7 +13,7 @@ use super::packet;
 use crate::event::hex;
 use crate::store::backend::rows::{NumberRow, TimeRow, hash};
 use crate::store::backend::traits::ClaimOps;
-use crate::store::schema::processed_event_payload;
+use crate::store::schema::{processed_event_payload, processed_event_skipped as s};
 use crate::store::types::{
     ClaimResults, DatedClaim, EventKey, Hash, KnownClaim, NewClaim, NewPayload, StoredClaim,
     TxContext,
@@ -118,6 +118,11 @@ impl ClaimOps for MysqlConnection {
         Ok(())
     }
 
+    fn mark_skipped(&mut self, keys: &[EventKey]) -> QueryResult<()> {
+        let rows: Vec<_> = keys.iter().map(|key| s::event_key.eq(key.bytes.as_slice())).collect();
+        diesel::insert_or_ignore_into(s::table).values(rows).execute(self).map(drop)
+    }
+
     fn insert_payloads(&mut self, payloads: &[NewPayload<'_>]) -> QueryResult<()> {
         for chunk in packet::chunks(payloads, |row| row.payload.len()) {
             diesel::insert_into(processed_event_payload::table).values(chunk).execute(self)?;
@@ -144,6 +149,7 @@ impl ClaimOps for MysqlConnection {
         let keys = keys.join(", ");
         for (table, more) in [
             ("processed_event_payload", String::new()),
+            ("processed_event_skipped", String::new()),
             ("processed_event", String::new()),
             (
                 "processed_event_time",

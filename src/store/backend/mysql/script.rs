@@ -169,8 +169,6 @@ fn run_one_by_one(
 ) -> QueryResult<Vec<Failure>> {
     let column_types = BuildHasherDefault::<DefaultHasher>::new().hash_one(&plan.unchanged);
     let tag = format!("/* {column_types:x} */ ");
-    let first_step = plan.steps.first().filter(|step| !step.repeats);
-    let matched_nothing = first_step.and_then(|step| step.wrong_count(0));
     let mut failures = Vec::new();
     for (event, values) in events.iter().enumerate() {
         let failed = plan.run_event(connection, values, |connection, statement, values| {
@@ -178,7 +176,9 @@ fn run_one_by_one(
         })?;
         // An event whose first statement matched no row has changed nothing, so later events can
         // still be checked. One pass then finds all events that are ahead of their predecessors.
-        let can_continue = failed.is_none() || failed == matched_nothing;
+        let first = plan.steps.iter().zip(*values).find(|(_, values)| values.count > 0);
+        let matched_nothing = || first.filter(|(_, values)| values.count == 1)?.0.wrong_count(0);
+        let can_continue = failed.is_none() || failed == matched_nothing();
         failures.extend(failed.map(|(class, reason)| Failure { event, class, reason }));
         if !can_continue {
             break;

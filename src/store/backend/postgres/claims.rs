@@ -14,7 +14,7 @@ use diesel::sql_types::{
 use super::text::unescape;
 use crate::store::backend::rows::TimeRow;
 use crate::store::backend::traits::{ClaimOps, MessageOps};
-use crate::store::schema::processed_event_payload;
+use crate::store::schema::{processed_event_payload, processed_event_skipped as s};
 use crate::store::types::{
     ClaimResults, EventKey, Hash, KnownClaim, NewClaim, NewPayload, StoredClaim, TxContext,
 };
@@ -79,6 +79,11 @@ impl ClaimOps for PgConnection {
             .execute(self)
     }
 
+    fn mark_skipped(&mut self, keys: &[EventKey]) -> QueryResult<()> {
+        let rows: Vec<_> = keys.iter().map(|key| s::event_key.eq(key.bytes.as_slice())).collect();
+        diesel::insert_into(s::table).values(rows).on_conflict_do_nothing().execute(self).map(drop)
+    }
+
     fn insert_payloads(&mut self, payloads: &[NewPayload<'_>]) -> QueryResult<()> {
         diesel::insert_into(processed_event_payload::table).values(payloads).execute(self).map(drop)
     }
@@ -93,6 +98,8 @@ impl ClaimOps for PgConnection {
             "WITH old AS (SELECT event_key FROM processed_event
                  WHERE event_type = $1 AND event_time < $2 ORDER BY event_time LIMIT $3
                  FOR UPDATE SKIP LOCKED),
+             skips AS (DELETE FROM processed_event_skipped
+                 WHERE event_key IN (SELECT uuid_send(event_key) FROM old)),
              payloads AS (DELETE FROM processed_event_payload
                  WHERE event_key IN (SELECT uuid_send(event_key) FROM old))
              DELETE FROM processed_event WHERE event_key IN (SELECT event_key FROM old)",

@@ -4,7 +4,7 @@ use diesel::sql_types::{BigInt, Binary, Integer, Nullable, Text};
 
 use crate::store::backend::rows::hash;
 use crate::store::backend::traits::ClaimOps;
-use crate::store::schema::processed_event_payload;
+use crate::store::schema::{processed_event_payload, processed_event_skipped as s};
 use crate::store::types::{
     ClaimResults, EventKey, KnownClaim, NewClaim, NewPayload, StoredClaim, TxContext,
 };
@@ -86,6 +86,11 @@ impl ClaimOps for SqliteConnection {
         diesel::delete(claim.filter(p::processed_at.le(micros(until)))).execute(self)
     }
 
+    fn mark_skipped(&mut self, keys: &[EventKey]) -> QueryResult<()> {
+        let rows: Vec<_> = keys.iter().map(|key| s::event_key.eq(key.bytes.as_slice())).collect();
+        diesel::insert_or_ignore_into(s::table).values(rows).execute(self).map(drop)
+    }
+
     fn insert_payloads(&mut self, payloads: &[NewPayload<'_>]) -> QueryResult<()> {
         diesel::insert_into(processed_event_payload::table).values(payloads).execute(self).map(drop)
     }
@@ -107,6 +112,7 @@ impl ClaimOps for SqliteConnection {
             .execute(self)
         };
         delete("processed_event_payload")?;
+        delete("processed_event_skipped")?;
         delete("processed_event")
     }
 

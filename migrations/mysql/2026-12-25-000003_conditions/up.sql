@@ -1,0 +1,7 @@
+-- Additive: hapax_tables.version stays 6, so that earlier releases keep working.
+
+-- The claims of events that an applier's when or unless skipped. A new column would rebuild
+-- processed_event on some servers.
+CREATE TABLE IF NOT EXISTS processed_event_skipped (
+    event_key BINARY(16) NOT NULL PRIMARY KEY
+) ENGINE = InnoDB;
