@@ -283,7 +283,8 @@ impl Claim {
 pub struct Event {
     event_id: String,
     #[schemars(extend("enum" = [
-        "not applied", "unclear", "settled by hand", "applied with a corrected payload", "applied"
+        "not applied", "unclear", "settled by hand", "applied with a corrected payload", "applied",
+        "skipped"
     ]))]
     state: &'static str,
     claim: Option<Claim>,

@@ -4,6 +4,8 @@ use crate::outcome::HoldReason;
 pub enum RetryOutcome {
     /// The event was applied, and the message is no longer held.
     Applied,
+    /// The applier's condition skipped the event, and the message is no longer held.
+    Skipped,
     /// The event had already been applied, and the message is no longer held.
     Duplicate,
     Held(HoldReason, String),

@@ -1,7 +1,7 @@
 use super::operations::{APPLY_TIMEOUT, Operations, hold_reason};
 use super::outcome::RetryOutcome;
 use crate::event::DecodedEvent;
-use crate::executor::{Candidate, HeldSource, apply_batch, claim_in_doubt};
+use crate::executor::{Candidate, HeldSource, apply_batch, claim_in_doubt, is_skipped};
 use crate::outcome::{HoldReason, Verdict};
 use crate::store::{DbConnection, HeldMessage, HeldUpdate, update_held, wake_keys};
 
@@ -40,6 +40,9 @@ impl Operations {
         let reason = match verdict {
             Verdict::Applied => {
                 self.recheck_duplicates(&event, false);
+                if is_skipped(&(verdict, detail)) {
+                    return Ok(RetryOutcome::Skipped);
+                }
                 let payload = correction.map_or(&event.payload, |it| it.payload).clone();
                 if let Some(position) =
                     executor.applier.position(&DecodedEvent { payload, ..event })

@@ -128,7 +128,7 @@ fn summary(outcomes: Vec<RetryOutcome>) -> RetryOutcome {
     let total = outcomes.len();
     let held = outcomes.iter().filter(|outcome| matches!(outcome, RetryOutcome::Held(..))).count();
     let urgency = |outcome: &RetryOutcome| match outcome {
-        RetryOutcome::Duplicate => 0,
+        RetryOutcome::Duplicate | RetryOutcome::Skipped => 0,
         RetryOutcome::Applied => 1,
         RetryOutcome::HandedOver => 2,
         RetryOutcome::Refused(_) => 3,

@@ -62,7 +62,7 @@ fn render_lookup(ctx: &PageContext, Lookup { id, record, outbox }: &Lookup) -> M
         "applied" => ("good", t.state_applied),
         "settled by hand" => ("good", t.state_discarded),
         "applied with a corrected payload" => ("good", t.state_corrected),
-        state @ "skipped" => ("good", state),
+        "skipped" => ("good", t.state_skipped),
         "unclear" => ("warn", t.state_in_doubt),
         _ if !held.is_empty() => ("warn", t.state_held),
         _ => ("bad", t.state_not_applied),
@@ -77,7 +77,7 @@ fn render_lookup(ctx: &PageContext, Lookup { id, record, outbox }: &Lookup) -> M
             @if let Some(claim) = claim {
                 dl.facts {
                     div {
-                        dt { (t.applied_at) }
+                        dt { (if record.is_skipped { t.skipped_at } else { t.applied_at }) }
                         dd {
                             (utc_time(claim.processed_at)) span.muted {
                                 " · " (ctx.relative_time(claim.processed_at))

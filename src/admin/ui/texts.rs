@@ -295,6 +295,8 @@ texts! {
     event_id: "Event ID", "事件 ID";
     search: "Look up", "查询";
     state_applied: "Applied", "已应用";
+    state_skipped: "Skipped by a condition", "已按条件跳过";
+    skipped_at: "skipped at", "跳过时间";
     state_corrected: "Applied with a corrected payload", "已按修正后的载荷应用";
     state_discarded: "Discarded by an operator", "已由运维人员丢弃";
     state_in_doubt: "In doubt: the event may have taken effect", "结果不确定：事件可能已生效";

@@ -145,6 +145,7 @@ fn retry_one(
             (true, "applied with the corrected payload".to_owned())
         }
         RetryOutcome::Applied => (true, "applied".to_owned()),
+        RetryOutcome::Skipped => (true, "skipped by a condition; no longer held".to_owned()),
         RetryOutcome::Duplicate if payload.is_some() => {
             let text = "correction not applied: the event was applied or discarded before; see \
                 `hapax inspect`";

@@ -190,7 +190,7 @@ async fn a_skipped_event_is_claimed_counted_reapplied_and_purged(kind: Kind) {
 
     let lenient = with("when.env = 'live'\nparameters.env.optional = true");
     let retry = ["held", "retry", "--all", "--reason", "rejected"];
-    assert_eq!(assert_prints(&database, &lenient, &retry, ""), 0);
+    assert_eq!(assert_prints(&database, &lenient, &retry, "skipped by a condition"), 0);
     assert_prints(&database, &strict, &["inspect", "c"], "c: skipped at");
 
     let again = ["apply-again", "a", "--note", "wrong condition", "--yes"];

@@ -78,7 +78,7 @@ async fn check_reports_each_problem(kind: Kind) {
     assert!(errors.contains("nowhere") && errors.contains("applier[1].emit[0].sql"), "{errors}");
     let unreachable = good.replace(&database.url, "sqlite:///nonexistent/app.db");
     let (code, _, errors) = check(&unreachable).await;
-    assert!(code == 1 && errors.contains("database.url: cannot connect"), "{errors}");
+    assert!(code == 1 && errors.contains("database.url: no connection"), "{errors}");
     let closed = good.replace(&endpoint, "http://127.0.0.1:1");
     let (code, _, errors) = check(&closed).await;
     assert!(code == 1 && errors.contains("queue[0].endpoint"), "{errors}");

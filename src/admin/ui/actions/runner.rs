@@ -172,6 +172,7 @@ impl Runner<'_> {
         let (t, is_correction) = (self.t, held.correction.is_some());
         match self.ops.retry(held) {
             Ok(RetryOutcome::Applied) => Outcome::done(t.result_applied),
+            Ok(RetryOutcome::Skipped) => Outcome::done(t.state_skipped),
             Ok(RetryOutcome::Duplicate) if is_correction => {
                 Outcome::failed(t.result_not_corrected.to_owned())
             }
