@@ -3,6 +3,11 @@
 //! Layers, from the bottom: `types` and `schema`; `backend`; `connection`; `session` and `pool`;
 //! then the queries, in one module per table.
 
+#![cfg_attr(
+    not(all(feature = "mysql", feature = "postgres", feature = "sqlite")),
+    allow(dead_code, reason = "some shared types are constructed by only one backend")
+)]
+
 mod audit;
 mod backend;
 mod carry_over;
