@@ -86,7 +86,7 @@ impl World {
         Ok(())
     }
 
-    /// Delivers a message that contains one event. Without [`configured`], the body has the native
+    /// Delivers a message that contains one event. Without `configured`, the body has the native
     /// envelope: `{"event_id": …, "event_type": …, "payload": …}`.
     ///
     /// # Panics
